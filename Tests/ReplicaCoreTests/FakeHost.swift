@@ -26,14 +26,16 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     private(set) var logEvents: [ReplicaLogEvent] = []
     var endOfTick: [() -> Void] = []
     var timers: [() -> Void] = []
-    private(set) var historyQueries: [HistoryQuery] = []
+    var historyQueries: [HistoryQuery] = []
+    private(set) var lookups: [(request: V2WatchLookup, handle: Handle)] = []
+    private(set) var unwatched: [TreePath] = []
     var persisted: [PersistRequest] = []
     private(set) var logReads: [ClosedRange<UInt64>] = []
     private(set) var applied: [LogEntry] = []
     private(set) var commitIndex: Index = 0
     private(set) var heldRevisions: [Int64] = []
     private(set) var v3Reads: [(operation: Operation, number: UInt64)] = []
-    /// For the v3 reads and the history queries.
+    /// For the v3 reads.
     private(set) var v3Handles: [Handle] = []
     private(set) var v2Reads: [(request: V2Read, handle: Handle)] = []
 
@@ -90,12 +92,13 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         v3Reads.append((operation, number))
         return makeV3Handle()
     }
-    func watch(_ lookup: V2WatchLookup) -> any Cancellable { Handle() }
-    func unwatch(_ path: TreePath) {}
-    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? {
-        historyQueries.append(query)
-        return makeV3Handle()
+    func watch(_ lookup: V2WatchLookup) -> any Cancellable {
+        let handle = Handle()
+        lookups.append((lookup, handle))
+        return handle
     }
+    func unwatch(_ path: TreePath) { unwatched.append(path) }
+    func readHistory(_ query: HistoryQuery) { historyQueries.append(query) }
     private func makeV3Handle() -> Handle {
         v3Handles.append(Handle())
         return v3Handles[v3Handles.count - 1]
@@ -161,17 +164,4 @@ final class Sink: WatchSink {
     func flushEvents() { calls.append("flush") }
     func ended() { calls.append("ended") }
     func unavailable(_ reason: Unavailable) { calls.append("unavailable") }
-}
-
-/// A v3 watch sink that accepts everything.
-final class DiscardingSink: MVCCWatchSink {
-    var acceptsEvents: Bool { true }
-    func created(watch: Int64, revision: Int64) {}
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {}
-    func hold(_ events: [SharedMVCCEvent], watch: Int64) {}
-    func endHolding(watch: Int64, sendingAt revision: Int64?) {}
-    func progress(watch: Int64?, revision: Int64) {}
-    func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
-    func flush() {}
-    func ended(_ reason: Unavailable) {}
 }

@@ -47,7 +47,7 @@ package struct KeyRange: Hashable, Sendable {
     }
 
     /// The first key after the range; nil if there is none.
-    private var upperBound: [UInt8]? {
+    package var upperBound: [UInt8]? {
         switch end {
         case .single: start + [0]
         case .open: nil

@@ -58,6 +58,44 @@ struct V3LargeDeletionTests {
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 
+    private func watchRange(on server: Server) throws -> HTTPClient {
+        let request: [String: Any] = ["prev_kv": true].merging(range) { one, _ in one }
+        let json = try JSONSerialization.data(withJSONObject: ["create_request": request])
+        let watcher = server.client(timeoutSeconds: 120)
+        try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
+        _ = try nextResponse(of: watcher)
+        return watcher
+    }
+
+    @Test func compactionAfterALargeDeletionCancelsNoWatcher() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), environment: ["ETCLITE_LARGE_DELETION_KEYS": "5"])
+        let client = V3JSONClient(port: server.port)
+        _ = try fill(client)
+        let watchers = try (0..<10).map { _ in try watchRange(on: server) }
+        _ = try #require(try client.call("kv/deleterange", range))
+        let revision = try #require(try client.put("other", ""))
+        _ = try #require(try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]))
+        for watcher in watchers {
+            let events = try nextResponse(of: watcher)["events"] as? [[String: Any]] ?? []
+            #expect(events.count { $0["prev_kv"] != nil } == keys.count)
+        }
+    }
+
+    @Test func currentWatcherGetsOneResponseForEachRevision() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let (watcher, port) = (try watchRange(on: server), server.port)
+        _ = try V3JSONClient(port: port).put("/k/", "")
+        _ = try nextResponse(of: watcher)
+        for _ in 0..<8 { Thread.detachNewThread { for _ in 0..<10 { _ = try? V3JSONClient(port: port).put("/k/", "") } } }
+        var text = ""
+        while !text.hasSuffix("\n") || text.components(separatedBy: "prev_kv").count <= 80 {
+            text += try #require(try watcher.nextChunk())
+        }
+        #expect(text.split(separator: "\n").count == 80)
+    }
+
     @Test("A JSON watcher is not disconnected by fragments that add up to 80 MB")
     func manyLargeFragmentsArrive() throws {
         let testDir = try TestDirectory()

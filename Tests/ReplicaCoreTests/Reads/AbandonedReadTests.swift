@@ -17,11 +17,4 @@ struct AbandonedReadTests {
         replica.withdraw(tokens[1])
         #expect(host.v3Handles.map(\.isCancelled) == [false, true])
     }
-
-    @Test func closingAStreamCancelsItsHistoryQuery() {
-        let streams = (0..<2).map { _ in replica.v3Watches.open(DiscardingSink()) }
-        for stream in streams { replica.v3Watches.add(MVCCWatch(id: 1, range: KeyRange([1])), to: stream) }
-        replica.v3Watches.close(streams[1])
-        #expect(host.v3Handles.map(\.isCancelled) == [false, true])
-    }
 }

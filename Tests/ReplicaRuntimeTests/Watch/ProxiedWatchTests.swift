@@ -35,7 +35,7 @@ struct ProxiedWatchTests {
             return false
         }
 
-        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
             #expect(remaining > 0)
             remaining -= 1
             revisions[watch, default: []] += events.map(\.event.state.modified)
@@ -108,7 +108,7 @@ struct ProxiedWatchTests {
             if counts.count == 2 { received.succeed(counts) }
         }
 
-        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) { received.fail(TestReplica.Unexpected()) }
+        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) { received.fail(TestReplica.Unexpected()) }
         func progress(watch: Int64?, revision: Int64) {}
         func created(watch: Int64, revision: Int64) {}
         func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}

@@ -74,8 +74,8 @@ struct V3WatchServiceTests {
         try await host.stop()
     }
 
-    @Test("Previous values are no longer loaded after a compaction cancels the last watcher that wanted them")
-    func previousValuesAreNotLoadedAfterLastWatcherIsCompacted() async throws {
+    @Test("Previous values are no longer loaded after the last watcher that wanted them has ended")
+    func previousValuesAreNotLoadedAfterLastWatcherEnds() async throws {
         let host = try await TestReplica(directory.file("data"))
         let key = Array("k".utf8)
         let put = MVCCCommand.operation(.put(PutRequest(key: key, value: [1])))
@@ -95,13 +95,8 @@ struct V3WatchServiceTests {
                 host.service.read(.range(RangeRequest(KeyRange(key))), isSerializable: true) { _ in continuation.resume() }
             }
         }
-        try await host.onLoop { sink.acceptsEvents = false }
         for _ in 3...4 { _ = await host.change(put) }
-        _ = await host.change(.compact(revision: 4))
-        try await host.onLoop {
-            sink.acceptsEvents = true
-            host.service.resume(stream)
-        }
+        try await host.onLoop { host.service.replica.v3Watches.cancel(watch: 1, of: stream) }
         try await eventually { try await host.onLoop { sink.calls.last } == "cancelled 1" }
         _ = await host.change(put)
         try await eventually { try await host.onLoop { witness.calls.last } == "1: 5" }
@@ -120,7 +115,7 @@ private final class PausableSink: MVCCWatchSink, @unchecked Sendable {
 
     func created(watch: Int64, revision: Int64) { calls.append("created \(watch)") }
 
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         calls.append("\(watch): \(events.map { "\($0.event.state.modified)" }.joined(separator: " "))")
         revisionsWithPrevious += events.filter { $0.event.previous != nil }.map(\.event.state.modified)
         onFirstEvents?()

@@ -57,6 +57,10 @@ package struct ReplicaConfiguration: Sendable {
     package var machineSettings = ReplicaSettings()
     /// The interval of progress notifications for idle watches that ask for them.
     package var watchProgressNanoseconds: Int64 = 600_000_000_000
+    /// The work of watches after which the event loop does other work; see `WatchQueue`.
+    package var watchSliceCost = 8192
+    /// The limit for the events of one large revision that are held for watchers.
+    package var maxWatchRevisionBytes = 128 << 20
     /// Whether this member, as the leader, writes the remaining TTLs of leases to the log.
     package var checkpointsLeases = false
     /// The size in use above which the store may not grow; 0 disables the quota.

@@ -61,7 +61,10 @@ package protocol MVCCWatchSink: AnyObject {
     var acceptsEvents: Bool { get }
     func created(watch: Int64, revision: Int64)
     /// Delivers the matching events of one or more revisions. A revision is never split.
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64)
+    ///
+    /// - Parameter revision: The member's revision if the events are from the history. Nil if they have just been applied; each
+    ///   revision then gets a response of its own, as in etcd.
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?)
     /// Delivers one piece of a large revision, which the client must not see before `endHolding`.
     func hold(_ events: [SharedMVCCEvent], watch: Int64)
     /// Sends the held events as `events` would at `revision`, or discards them if that is nil.

@@ -98,9 +98,9 @@ package protocol StateQueue: AnyObject {
     /// Result: `watch` or `watchRefused`. In both cases the path is watched until `unwatch`.
     func watch(_ lookup: V2WatchLookup) -> any Cancellable
     func unwatch(_ path: TreePath)
-    /// Result: `changes`, unless it is cancelled. After a query that wants previous values, applied events carry them until
+    /// Result: `changes`. After a query that wants previous values, applied events carry them until
     /// `stopLoadingPrevious`.
-    func readHistory(_ query: HistoryQuery) -> (any Cancellable)?
+    func readHistory(_ query: HistoryQuery)
     func stopLoadingPrevious()
     /// Result: `leaseKeys`.
     func readLeaseKeys(_ query: LeaseKeyQuery)

@@ -3,10 +3,10 @@ import V2Store
 
 /// A request to the apply thread for past events.
 package struct HistoryQuery: Sendable {
-    /// Distinguishes the queries of one stream.
     package var number: UInt64
-    package var stream: UInt64
     package var from: Int64
+    /// The compaction revision for this query. A later compaction counts only once it has removed rows.
+    package var compacted: Int64
     package var ranges: [KeyRange]
     package var wantsPrevious: Bool
     /// Set to read one piece of a large revision instead.
@@ -28,5 +28,5 @@ package struct V2WatchLookup: Sendable {
     package let path: TreePath
     package let isRecursive: Bool
     /// Zero if the history need not be searched.
-    package let since: UInt64
+    package var since: UInt64
 }

@@ -11,9 +11,6 @@
 final class DeferredWork {
     /// The callbacks to clients, in order.
     var callbacks: [DeferredCallback] = []
-    /// The components that run the callbacks to watchers.
-    weak var v2Watches: V2Watches?
-    weak var v3Watches: V3Watches?
     /// The timing of the request whose callback is running.
     var timing: RequestTiming?
     /// Called between phases 3 and 4.
@@ -65,7 +62,6 @@ final class DeferredWork {
     private func runCallbacks() {
         guard !isRunningCallbacks, !callbacks.isEmpty else { return }
         isRunningCallbacks = true
-        let (v2Watches, v3Watches) = (v2Watches, v3Watches)
         var batch: [DeferredCallback] = []
         while !callbacks.isEmpty {
             swap(&batch, &callbacks)
@@ -75,8 +71,6 @@ final class DeferredWork {
                 case .read(let reply): complete(reply)
                 case .v3Write(let reply): complete(reply)
                 case .v3Read(let reply): complete(reply)
-                case .event, .flush, .started, .cleared, .ended, .unavailable: v2Watches?.run(batch[position])
-                case .v3Events, .v3History, .progress, .flushV3, .catchUp: v3Watches?.run(batch[position])
                 case .barrier(let reply): complete(reply)
                 case .admin(let reply): complete(reply)
                 case .other(let body): body()

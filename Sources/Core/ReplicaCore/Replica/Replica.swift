@@ -67,6 +67,8 @@ package final class Replica: ReplicaComponent {
         raft.replica = self
     }
 
+    deinit { for queue in [v2Watches.queue, v3Watches.queue] { queue.discard() } }
+
     /// The timing of the request whose completion handler is running. Only the first call returns it.
     package func takeTiming() -> RequestTiming? { work.timing.take() }
 
@@ -138,7 +140,7 @@ package final class Replica: ReplicaComponent {
         startup.publishIfReady()
         expiry.expire()
         leases.maintain(at: now)
-        v3Watches.sendPeriodicProgress(at: now)
+        v3Watches.tick(at: now)
         diskMonitor.tick(at: now)
         alarms.updateQuotaAlarm()
     }
@@ -178,7 +180,8 @@ package final class Replica: ReplicaComponent {
         // Each read completes before the next change is processed, so that a listing cached by `cacheListing` is never older than
         // the cache.
         for message in messages { work.performWithoutFlush { receive(message) } }
-        work.perform { v2Watches.flush() }
+        // Sends what they have queued for the peers.
+        work.perform {}
         reads.freeEvicted()
     }
 

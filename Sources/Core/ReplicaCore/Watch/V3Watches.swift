@@ -1,157 +1,215 @@
 import Codec
 import MVCC
 
-/// The v3 watches: connects `V3WatchHub` to the applied events, the apply thread's history and the clients' sinks.
+/// The v3 watches: turns clients' requests, applied events and results from the history into jobs of one `WatchQueue`.
 package final class V3Watches: ReplicaComponent {
     let context: ReplicaContext
-    private var hub: V3WatchHub
-    /// The running history query of each stream. The pieces of a large revision are not among them, because the next stream's turn
-    /// comes with their result.
-    private var queries: [UInt64: any Cancellable] = [:]
-    /// Whether the responses that clients have not read yet fill their share of the memory.
-    package var isClientMemoryExhausted: () -> Bool = { false }
+    /// The latest applied revision and the compaction revision. The watchers may be behind them.
+    package private(set) var revisions: (current: Int64, compacted: Int64)
+    private let hub: V3WatchHub
+    private let catchUp: WatchCatchUp
+    private var streams: [UInt64: MVCCWatchStream] = [:]
+    private var lastNumber: UInt64 = 0
+    /// The streams that have asked for progress and may still be waiting for it.
+    private var awaitingProgress: Set<UInt64> = []
+    private var lastProgressScan: Int64 = 0
+    private var isTickQueued = false
 
-    private static let memoryPollNanoseconds: Int64 = 50_000_000
+    /// The events of a job are sorted in one step. A revision is never split.
+    private static let eventsPerJob = 1024
+    /// Events that have waited this long go to few watchers. The others become unsynced, and get many revisions at once, so that
+    /// a large fan-out cannot delay all other watches without bound.
+    private static let overload = (nanoseconds: Int64(500_000_000), watchers: 256)
+    private static let allKeys = KeyRange([], .open)
 
     init(_ context: ReplicaContext, state: AppliedState) {
-        self.context = context
-        hub = V3WatchHub(state.revisions, progressInterval: context.configuration.watchProgressNanoseconds)
-        hub.skippedRevisions = state.skippedRevisions
-        work.v3Watches = self
+        (self.context, revisions) = (context, state.revisions)
+        hub = V3WatchHub(context, revisions: state.revisions)
+        catchUp = WatchCatchUp(hub, state: state)
     }
 
-    /// The latest applied revision and the compaction revision.
-    package var revisions: (current: Int64, compacted: Int64) { hub.revisions }
-    var counts: (streams: UInt64, watches: UInt64, unsynced: UInt64) { hub.counts }
+    var queue: WatchQueue { hub.queue }
+
+    var counts: (streams: UInt64, watches: UInt64, unsynced: UInt64) {
+        (UInt64(streams.count), UInt64(hub.counts.watchers), UInt64(hub.counts.watchers - hub.counts.synced))
+    }
+
+    /// Whether the responses that clients have not read yet fill their share of the memory.
+    package var isClientMemoryExhausted: () -> Bool {
+        get { catchUp.isClientMemoryExhausted }
+        set { catchUp.isClientMemoryExhausted = newValue }
+    }
 
     // MARK: Requests of clients
 
-    package func open(_ sink: any MVCCWatchSink) -> WatchStreamToken { hub.open(sink) }
+    package func open(_ sink: any MVCCWatchSink) -> WatchStreamToken {
+        lastNumber += 1
+        streams[lastNumber] = MVCCWatchStream(sink)
+        return WatchStreamToken(lastNumber)
+    }
 
-    package func add(_ watch: MVCCWatch, to stream: WatchStreamToken) {
-        work.performOrDefer { [self] in
-            if disk.isQuarantined { return endAll(.corrupt) }
-            let now = timers.monotonic
-            hub.add(watch, to: stream, at: now, into: &work.callbacks)
+    package func add(_ watch: MVCCWatch, to token: WatchStreamToken) {
+        if disk.isQuarantined { return work.perform { endAll(.corrupt) } }
+        submit(bytes: watch.range.start.count + watch.range.rangeEnd.count) { [self] in
+            guard let stream = streams[token.number], stream.watchers[watch.id] == nil else { return }
+            let watcher = hub.add(watch, to: stream)
+            if watcher.state != .synced { catchUp.add(watcher, from: watcher.next) }
         }
     }
 
-    package func cancel(watch: Int64, of stream: WatchStreamToken) {
-        work.performOrDefer { [self] in withWatchRemoval { hub.cancel(watch, of: stream, into: &work.callbacks) } }
+    package func cancel(watch: Int64, of token: WatchStreamToken) {
+        submit { [self] in if let watcher = streams[token.number]?.watchers[watch] { hub.end(watcher) } }
     }
 
-    package func requestProgress(of stream: WatchStreamToken) {
-        work.performOrDefer { [self] in hub.requestProgress(of: stream, into: &work.callbacks) }
+    package func requestProgress(of token: WatchStreamToken) {
+        submit { [self] in
+            streams[token.number]?.wantsProgress = true
+            retryProgress(token.number)
+        }
     }
 
-    package func resume(_ stream: WatchStreamToken) { work.performOrDefer { [self] in requestHistory(stream.number) } }
+    package func resume(_ token: WatchStreamToken) { submit { [self] in streams[token.number].map(hub.touch) } }
 
     /// Takes back the events from `revision` on, which the sink has dropped after accepting them. It must call `resume` later.
-    package func rewind(watch: Int64, of stream: WatchStreamToken, to revision: Int64) {
-        work.performOrDefer { [self] in hub.rewind(watch, of: stream, to: revision, into: &work.callbacks) }
+    package func rewind(watch: Int64, of token: WatchStreamToken, to revision: Int64, completion: @escaping () -> Void) {
+        submit { [self] in
+            if let watcher = streams[token.number]?.watchers[watch] { catchUp.add(watcher, from: revision) }
+            completion()
+        }
     }
 
-    package func close(_ stream: WatchStreamToken) {
-        work.performOrDefer { [self] in
-            queries.removeValue(forKey: stream.number)?.cancel()
-            withWatchRemoval { hub.close(stream) }
+    package func close(_ token: WatchStreamToken) {
+        guard let stream = streams.removeValue(forKey: token.number) else { return }
+        stream.sink = nil
+        submit { [hub, queue] in
+            queue.addSteps(for: stream.watchers.keys.sorted()) { if let watcher = stream.watchers[$0] { hub.end(watcher) } }
+            stream.stalled = ([], [])
+        }
+    }
+
+    /// Ends all streams. Their clients resume on another member from the last revision they received.
+    func endAll(_ reason: Unavailable) {
+        for number in streams.keys.sorted() {
+            if let sink = streams[number]?.sink { work.add(.other { sink.ended(reason) }) }
+            close(WatchStreamToken(number))
+        }
+    }
+
+    /// Submits a job that ends by flushing the streams that it has touched, and by starting the history queries that are due.
+    private func submit(bytes: Int = 0, _ body: @escaping () -> Void) {
+        queue.submit(bytes: bytes) { [self] in
+            body()
+            queue.repeatStep { [self] in
+                guard let stream = hub.takeTouched() else { return catchUp.startNextGroup() }
+                sendProgress(of: stream)
+                stream.sink?.flush()
+                catchUp.wake(stream)
+                return true
+            }
         }
     }
 
     // MARK: Events
 
     func handleApplied(_ batch: AppliedBatch) {
-        hub.update(current: batch.revisions.current, compacted: batch.revisions.compacted)
-        var unsynced: [MVCCWatchStream] = []
+        revisions = batch.revisions
+        if hub.counts.synced == 0, queue.isIdle { return hub.revisions = revisions }
+        var pending: [MVCCEvent] = []
         for index in batch.results.indices {
             guard case .revisions(_, let events, _) = batch.results[index].outcome else { continue }
-            unsynced += hub.markUnsynced(by: batch.results[index].largeDeletions, beside: events)
-            hub.dispatch(events)
+            let deletions = batch.results[index].largeDeletions
+            if let last = pending.last, !deletions.isEmpty || pending.count + events.count > Self.eventsPerJob {
+                dispatch(pending, upTo: last.state.modified)
+                pending = []
+            }
+            // The watchers that a large deletion may concern read all changes of its entry from the history.
+            for deletion in deletions {
+                let first = min(deletions[0].revision, events.first?.state.modified ?? .max)
+                submit { [self] in
+                    hub.visitSynced(in: [deletion.range]) { [self] in if !$0.options.withoutDeletions { markUnsynced($0, at: first) } }
+                }
+            }
+            if pending.isEmpty { pending = events } else { pending += events }
         }
-        let now = timers.monotonic
-        hub.flush(at: now, into: &work.callbacks)
-        for stream in unsynced { work.callbacks.append(.catchUp(stream)) }
+        dispatch(pending, upTo: revisions.current)
     }
+
+    private func dispatch(_ events: [MVCCEvent], upTo revision: Int64) {
+        let bytes = events.reduce(0) { $0 + MemoryLayout<MVCCEvent>.stride + $1.encodedBytes() }
+        submit(bytes: bytes) { [self, compacted = revisions.compacted] in
+            hub.revisions = (revision, min(compacted, revision))
+            guard let first = events.first?.state.modified else { return }
+            let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)
+            var allowance = queue.delay < Self.overload.nanoseconds ? Int.max : Self.overload.watchers
+            hub.visitSynced(in: batch.keys) { [self] watcher in
+                allowance -= 1
+                let isServed = allowance >= 0 && watcher.stream.acceptsEvents && hub.send(batch.events(for: watcher), to: watcher, at: now)
+                if !isServed { markUnsynced(watcher, at: first) }
+            }
+        }
+    }
+
+    /// A watcher may be waiting for a revision in the future.
+    private func markUnsynced(_ watcher: V3Watcher, at revision: Int64) { catchUp.add(watcher, from: max(watcher.next, revision)) }
 
     func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
-        let now = timers.monotonic
-        queries[query.stream] = nil
-        withWatchRemoval {
-            let following = hub.handleHistory(query, events, next: next, rest: rest, at: now, into: &work.callbacks)
-            if let following { readPiece(following) }
-        }
-    }
-
-    /// A sink never refuses a large revision, and each stream gets its own copy. Only this pause limits the copies that wait for
-    /// slow clients.
-    private func readPiece(_ query: HistoryQuery) {
-        if disk.isStopping { return }
-        if isClientMemoryExhausted() {
-            timers.schedule(after: Self.memoryPollNanoseconds) { [self] in readPiece(query) }
-        } else {
-            _ = stateQueue.readHistory(query)
-        }
+        submit { [catchUp] in catchUp.handleHistory(query, events, next: next, rest: rest) }
     }
 
     /// Makes all watchers read the events that a snapshot has skipped.
     func resync(_ state: AppliedState) {
-        let revisions = state.revisions
-        hub.skippedRevisions = state.skippedRevisions
-        hub.abandonLargeReads(into: &work.callbacks)
-        for stream in hub.resync(current: revisions.current, compacted: revisions.compacted) { requestHistory(stream) }
-    }
-
-    func sendPeriodicProgress(at now: Int64) { hub.sendPeriodicProgress(at: now, into: &work.callbacks) }
-
-    /// Ends all streams. Their clients resume on another member from the last revision they received.
-    func endAll(_ reason: Unavailable) { withWatchRemoval { hub.endAll(reason, into: &work.callbacks) } }
-
-    /// Runs `body`, then stops the apply thread from loading previous values if no watcher needs them any more.
-    private func withWatchRemoval(_ body: () -> Void) {
-        let didNeedPrevious = hub.needsPrevious
-        body()
-        if didNeedPrevious, !hub.needsPrevious { stateQueue.stopLoadingPrevious() }
-    }
-
-    private func requestHistory(_ stream: UInt64) {
-        // Building the query cancels the watchers whose next revision has been compacted.
-        withWatchRemoval {
-            if let query = hub.nextHistoryQuery(of: stream, into: &work.callbacks) {
-                queries[stream] = stateQueue.readHistory(query)
-            }
+        let first = revisions.current + 1
+        revisions = state.revisions
+        submit { [self] in
+            hub.revisions = state.revisions
+            catchUp.restart(from: state)
+            hub.visitSynced(in: [Self.allKeys]) { [self] in markUnsynced($0, at: first) }
         }
     }
 
-    // MARK: Callbacks
+    // MARK: Progress
 
-    /// Runs a deferred callback to a stream, after the update.
-    func run(_ callback: DeferredCallback) {
-        switch callback {
-        case .v3Events(let watch, let events, let revision):
-            if watch.shouldDeliver(events) { sendEvents(events, to: watch, revision) }
-        // Check backpressure here too: thousands of watchers on one stream may each get their own copy of the same history.
-        case .v3History(let watch, let events, let revision): sendEvents(events, to: watch, revision)
-        case .progress(let stream, let watch, let revision):
-            guard !stream.isClosed else { return }
-            if stream.isSynced {
-                stream.sink.progress(watch: watch, revision: revision)
-                stream.sink.flush()
-            } else if watch == nil {
-                stream.wantsProgress = true
-            }
-        case .flushV3(let stream): if !stream.isClosed { stream.sink.flush() }
-        case .catchUp(let stream):
-            if !stream.isClosed, !stream.isSynced, stream.sink.acceptsEvents { work.perform { requestHistory(stream.number) } }
-        default: break
+    func tick(at now: Int64) {
+        if isTickQueued { return }
+        isTickQueued = true
+        submit { [self] in
+            isTickQueued = false
+            catchUp.releasePins(at: now)
+            queue.addSteps(for: awaitingProgress.sorted(), retryProgress)
+            awaitingProgress = []
+            notifyIdleWatchers(at: now)
         }
     }
 
-    private func sendEvents(_ events: [SharedMVCCEvent], to watch: V3Watcher, _ revision: Int64) {
-        guard !watch.isClosed, let first = events.first else { return }
-        if watch.stream.sink.acceptsEvents {
-            watch.stream.sink.events(events, watch: watch.id, revision: revision)
-        } else {
-            work.perform { hub.markUnsynced(watch, at: first.event.state.modified) }
+    private func retryProgress(_ number: UInt64) {
+        guard let stream = streams[number], stream.wantsProgress else { return }
+        awaitingProgress.insert(number)
+        hub.touch(stream)
+    }
+
+    /// Responds to a progress request once all watchers of the stream are synced.
+    ///
+    /// The response also waits while the revision is below a watch's start revision minus one. A client resumes after the last
+    /// revision it was sent, so it would go back and receive events twice (etcd#20221).
+    private func sendProgress(of stream: MVCCWatchStream) {
+        guard stream.wantsProgress, stream.unsyncedCount == 0 else { return }
+        let current = hub.revisions.current
+        queue.charge(stream.futureStarts.count / 64)
+        guard stream.futureStarts.values.allSatisfy({ $0 - 1 <= current }) else { return }
+        (stream.wantsProgress, stream.futureStarts) = (false, [:])
+        stream.sink?.progress(watch: nil, revision: current)
+    }
+
+    private func notifyIdleWatchers(at now: Int64) {
+        let (interval, current) = (context.configuration.watchProgressNanoseconds, hub.revisions.current)
+        guard hub.counts.wantingProgress > 0, now - lastProgressScan >= interval / 8 else { return }
+        lastProgressScan = now
+        hub.visitSynced(in: [Self.allKeys]) { [hub] watcher in
+            let isDue = watcher.options.wantsProgress && now - watcher.lastNotifiedAt >= interval
+            guard isDue, watcher.next - 1 <= current, watcher.stream.unsyncedCount == 0, watcher.stream.acceptsEvents else { return }
+            watcher.lastNotifiedAt = now
+            watcher.stream.sink?.progress(watch: watcher.id, revision: current)
+            hub.touch(watcher.stream)
         }
     }
 }

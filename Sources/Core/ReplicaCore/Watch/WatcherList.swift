@@ -1,9 +1,9 @@
 import Algorithms
 
-/// The watchers of one v2 path or one v3 range, in order.
+/// The watchers of one v2 path, in order.
 ///
 /// Removal leaves a tombstone, and the array is compacted when more than half of it is tombstones. Thousands of watchers of one
-/// key may end or become unsynced together, and a linear search or shift for each would take quadratic time.
+/// key may end together, and a linear search or shift for each would take quadratic time.
 struct WatcherList<ID: Comparable> {
     fileprivate struct Slot {
         let id: ID

@@ -105,7 +105,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     }
 
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
-    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? { submit(CancellableRead(query)) }
+    func readHistory(_ query: HistoryQuery) { addToBatch(.history(query)) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
     func readLeaseKeys(_ query: LeaseKeyQuery) { submit(.leaseKeys(query)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }

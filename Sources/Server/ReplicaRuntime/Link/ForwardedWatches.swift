@@ -32,6 +32,8 @@ final class ForwardedWatches {
     private static let bytesPerReport = 1 << 20
     /// One delivery and its flush.
     private static let replyBytes = 2 * MemoryLayout<ReplyBatch.Reply>.stride
+    /// Charged for each event of each delivery, so that the limit also bounds the work that responses queue behind.
+    private static let eventBytes = 16
 
     init(_ end: LinkEnd) { self.end = end }
 
@@ -59,8 +61,11 @@ final class ForwardedWatches {
     /// The connection loop has dropped the events of `watch` from `revision` on, and does so until it gets the reply.
     func rewind(watch: Int64, of number: UInt64, to revision: Int64) {
         streams[number]?.isPaused = true
-        withStream(number) { $0.rewind(watch: watch, of: $1, to: revision) }
-        end.reply(.call { $0.watches.handleRewound(watch: watch, of: number) })
+        withStream(number) { [end] in
+            $0.rewind(watch: watch, of: $1, to: revision) {
+                end.reply(.call { $0.watches.handleRewound(watch: watch, of: number) })
+            }
+        }
     }
 
     func resume(_ number: UInt64) {
@@ -98,7 +103,7 @@ final class ForwardedWatches {
     }
 
     fileprivate func add(_ events: [SharedMVCCEvent]) -> (positions: Range<Int>, bytes: Int) {
-        queued.v3 += Self.replyBytes
+        queued.v3 += Self.replyBytes + Self.eventBytes * events.count
         // Watchers of the same range get the same events.
         if !events.elementsEqual(lastV3Events.events, by: ===) {
             let start = end.batch.v3Positions.count
@@ -108,7 +113,6 @@ final class ForwardedWatches {
                 total += bytes
                 if let known = v3Indexes[ObjectIdentifier(shared)] {
                     end.batch.v3Positions.append(known.index)
-                    queued.v3 += MemoryLayout<Int>.stride
                 } else {
                     v3Indexes[ObjectIdentifier(shared)] = (end.batch.v3Events.count, shared)
                     end.batch.v3Positions.append(end.batch.v3Events.count)
@@ -184,7 +188,7 @@ private final class ForwardedStream: MVCCWatchSink {
         return false
     }
 
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         let (positions, bytes) = watches.add(events)
         watches.end.reply(.v3Events(stream: number, watch: watch, events: positions, revision: revision))
         if bytes >= Self.largeDeliveryBytes { pause() }

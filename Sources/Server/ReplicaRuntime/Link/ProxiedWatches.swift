@@ -30,7 +30,7 @@ final class ProxiedStream {
         (self.sink, self.number, self.send) = (sink, number, send)
     }
 
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         guard !rewinding.contains(watch), let first = events.first?.event.state.modified else { return }
         if sink.acceptsEvents { return sink.events(events, watch: watch, revision: revision) }
         rewinding.insert(watch)

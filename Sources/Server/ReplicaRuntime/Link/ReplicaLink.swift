@@ -35,7 +35,7 @@ struct ReplyBatch: Sendable {
         case v2Event(watch: UInt64, event: Int, isTwice: Bool)
         case v2Flush(watch: UInt64)
         /// `events` is a range of `v3Positions`.
-        case v3Events(stream: UInt64, watch: Int64, events: Range<Int>, revision: Int64)
+        case v3Events(stream: UInt64, watch: Int64, events: Range<Int>, revision: Int64?)
         /// A piece of a large revision.
         case v3Hold(stream: UInt64, watch: Int64, events: Range<Int>)
         case v3Flush(stream: UInt64)

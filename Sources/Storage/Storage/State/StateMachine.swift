@@ -400,19 +400,18 @@ package final class StateMachine {
     ///
     /// - Parameters:
     ///   - pieceLimit: A revision that exceeds it is read by further calls, each with the `rest` of the last one as its `cursor`.
+    ///   - compacted: An earlier compaction revision to read at, if `isRetained` confirms that its rows still exist.
     package func catchUp(
         from revision: Int64, cursor: HistoryCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
-        pieceLimit: RangeLimit
+        pieceLimit: RangeLimit, compacted: Int64? = nil, isRetained: (Int64) -> Bool = { _ in false }
     ) throws(StorageError) -> HistoryChunk {
         if wantsPrevious { self.wantsPrevious = true }
         let first = cursor?.revision ?? revision
-        // Compacted meanwhile. The loop already knows, and cancels those watchers when it builds the next query.
-        guard first >= mvccStore.compacted else { return ([], first, nil) }
         return try mvccStore.table.changes(
             BufferedMVCCTable.HistoryRequest(
                 first: first, last: cursor?.revision ?? mvccStore.current, ranges: ranges, wantsPrevious: wantsPrevious,
-                compacted: mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit, cursor: cursor
-            ))
+                compacted: compacted ?? mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit, cursor: cursor
+            ), isRetained: isRetained)
     }
 
     // MARK: v2 event history

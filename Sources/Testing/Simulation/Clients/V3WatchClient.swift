@@ -99,11 +99,11 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         watches[position].cursor.created(at: revision)
     }
 
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         credit -= 1
         guard let position = position(of: watch) else { return }
         world.count("watch deliveries")
-        world.checks.addToDigest(12, UInt64(watch), UInt64(revision), UInt64(events.count))
+        world.checks.addToDigest(12, UInt64(watch), UInt64(revision ?? 0), UInt64(events.count))
         world.checks.check { () throws(Violation) in
             try watches[position].cursor.received(events.map(\.event), world.checks.revisions)
         }

@@ -211,12 +211,7 @@ final class SimulatedApplyThread: StateQueue {
 
     func unwatch(_ path: TreePath) { submit { $0.stateMachine.watched.remove(path) } }
 
-    func readHistory(_ query: HistoryQuery) -> (any Cancellable)? {
-        submitHistory(query)
-        return nil
-    }
-
-    private func submitHistory(_ query: HistoryQuery) {
+    func readHistory(_ query: HistoryQuery) {
         let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
         let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
         let bug = world.settings.plantedBug
@@ -230,12 +225,12 @@ final class SimulatedApplyThread: StateQueue {
                 return post(
                     try machine.catchUp(
                         from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
-                        maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit))
+                        maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit, compacted: query.compacted))
             }
             if query.wantsPrevious { machine.wantsPrevious = true }
             let history = machine.detachCatchUp(
                 from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
-                maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit)
+                maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit, compacted: query.compacted)
             readPool.run { (file) throws(StorageError) in post(try history.run(on: file)) }
         }
     }
@@ -254,7 +249,7 @@ final class SimulatedApplyThread: StateQueue {
     func free(_ value: any Sendable) {}
     func flushState() { submit { [flushThread] in flushThread.requestFlush(upTo: $0.stateMachine.applied.index) } }
     func makeDurable(upTo index: Index) { flushThread.requestCheckpoint() }
-    /// Only HashKV holds revisions, and no simulated client calls it.
+    /// A hold may always come too late, so the watchers must be correct without it.
     func holdRevision(_ revision: Int64) {}
     func releaseRevision(_ revision: Int64) {}
     /// The flush thread vacuums at random.

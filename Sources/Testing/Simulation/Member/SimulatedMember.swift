@@ -172,6 +172,8 @@ extension SimulationSettings {
         configuration.retainedEntries = entriesKept
         configuration.historyEvents = World.historyEvents
         configuration.watchProgressNanoseconds = 500_000_000
+        // Small, so that other events fall between the steps of a job.
+        configuration.watchSliceCost = 40
         configuration.checkpointsLeases = checkpointsLeases
         // The simulated operator has its own rules, and also changes the membership while members are down.
         configuration.isStrict = false

@@ -18,7 +18,7 @@ final class V3Authorizer {
     let passwords: CredentialCache
     /// Nil for simple tokens, which are random and replicated to all members through the log.
     private let jwt: JWTWorker?
-    private var guardedCalls: [ObjectIdentifier: any GuardedCall] = [:]
+    let watchCalls: WatchCalls
 
     init(
         _ backend: any AuthBackend & V2Backend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTWorker?,
@@ -28,6 +28,7 @@ final class V3Authorizer {
         self.backend = backend
         self.kv = kv
         self.jwt = jwt
+        watchCalls = WatchCalls(loop: hasher.loop)
         // A user with an empty password hash matches no password.
         passwords = CredentialCache(hasher) { [backend] user in backend.v3AuthStore.user(user)?.password }
         backend.onV3AuthChange = { [weak self] in self?.handleAuthChange() }
@@ -208,20 +209,7 @@ final class V3Authorizer {
         }
     }
 
-    // MARK: Long-running calls
-
-    func add(_ call: any GuardedCall) { guardedCalls[ObjectIdentifier(call)] = call }
-
-    func remove(_ call: any GuardedCall) { guardedCalls[ObjectIdentifier(call)] = nil }
-
-    func handleAuthChange() {
-        for call in guardedCalls.values { call.permissionsChanged() }
-    }
-}
-
-/// A long-running call that must recheck its caller's permissions when users or roles change.
-protocol GuardedCall: AnyObject {
-    func permissionsChanged()
+    func handleAuthChange() { watchCalls.recheckPermissions() }
 }
 
 /// A simple token, `random.index` as in etcd. The random part is the secret; a member that has applied the log up to `index`

@@ -247,13 +247,13 @@ final class KeyWatch: MVCCWatchSink {
 
     var acceptsEvents: Bool { true }
     func created(watch: Int64, revision: Int64) {}
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         guard context.authorizer.mayStillRead(caller.identity, range) else { return deliver(.ended(.permissionDenied)) }
-        for event in events { deliver(.event(event.event, revision: revision)) }
+        for event in events { deliver(.event(event.event, revision: revision ?? event.event.state.modified)) }
     }
     /// No client sees these events, and the handlers act on single ones, so they need not wait for the rest.
     func hold(_ events: [SharedMVCCEvent], watch: Int64) {
-        if let revision = events.first?.event.state.modified { self.events(events, watch: watch, revision: revision) }
+        self.events(events, watch: watch, revision: nil)
     }
     func endHolding(watch: Int64, sendingAt revision: Int64?) {}
     func progress(watch: Int64?, revision: Int64) {}

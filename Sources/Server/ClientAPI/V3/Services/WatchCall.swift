@@ -12,13 +12,11 @@ final class WatchCall: RequestStream {
         let id: Int64
         let isFragmented: Bool
         let wantsPrevious: Bool
+        /// Whether it has lost its permission, and is being cancelled.
+        var isRevoked = false
         let range: KeyRange
         /// The user that created the watch.
         let identity: V3Caller.Identity?
-        /// The reason that the server cancels the watch; empty otherwise.
-        var reason = ""
-        /// The encoded events of an incomplete revision, in parts that each fit into a fragment, and their number.
-        var held: (parts: [ByteBuffer], events: Int) = ([], 0)
 
         /// Its approximate memory, here and in the replica's index of watches.
         var allocatedBytes: Int {
@@ -34,6 +32,10 @@ final class WatchCall: RequestStream {
     /// is cancelled.
     private var watches: [Int64: Watch] = [:]
     private var numbers: [Int64: Int64] = [:]
+    /// The encoded events of an incomplete revision, in parts that each fit into a fragment, and their number.
+    private var held: [Int64: (parts: [ByteBuffer], events: Int)] = [:]
+    /// The watches that are still to be checked after a change of permissions; nil until they are listed.
+    private var unchecked: [Int64]? = []
     private var nextID: Int64 = 0
     private var lastNumber: Int64 = 0
     /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create responses
@@ -51,6 +53,8 @@ final class WatchCall: RequestStream {
     private var header: V3Header?
 
     private static let maxWatches = 100_000
+    /// Room for the fields of a response other than its events.
+    private static let envelopeBytes = 64
     private static let maxRetryBytes = 256 << 10
 
     init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
@@ -75,7 +79,7 @@ final class WatchCall: RequestStream {
         do throws(V3Error) {
             if stream == nil {
                 stream = context.kv.openWatches(self)
-                context.authorizer.add(self)
+                context.authorizer.watchCalls.add(self)
             }
             // As with any `oneof`, the last field wins.
             var chosen: (field: UInt64, message: ByteBuffer)?
@@ -206,22 +210,33 @@ final class WatchCall: RequestStream {
         if hasEnded { return }
         hasEnded = true
         if let stream { context.kv.close(stream) }
-        context.authorizer.remove(self)
+        context.authorizer.watchCalls.remove(self)
         stream = nil
-        (watches, numbers) = ([:], [:])
+        (watches, numbers, held) = ([:], [:], [:])
     }
-}
 
-extension WatchCall: GuardedCall {
-    /// Cancels the watches that their creators would no longer be allowed to create.
-    func permissionsChanged() {
-        guard let stream else { return }
-        for (number, watch) in watches where watch.reason.isEmpty && !context.authorizer.mayStillRead(watch.identity, watch.range)
-        {
-            watches[number]?.reason = V3Error.permissionDenied.goDescription
-            revokedCount += 1
-            context.kv.cancel(watch: number, of: stream)
-        }
+    // MARK: Permissions
+
+    /// Until `recheckNext` has covered all watches, each is checked before anything is sent to it.
+    func permissionsChanged() { unchecked = nil }
+
+    /// Returns false if no watch is left to check.
+    func recheckNext() -> Bool {
+        if unchecked == nil { unchecked = Array(watches.keys) }
+        guard let number = unchecked?.last else { return false }
+        _ = permittedWatch(number)
+        _ = unchecked?.popLast()
+        return true
+    }
+
+    /// Returns nil for a watch that its creator would no longer be allowed to create, and cancels it.
+    private func permittedWatch(_ number: Int64) -> Watch? {
+        guard let watch = watches[number], !watch.isRevoked, let stream else { return nil }
+        if unchecked?.isEmpty == true || context.authorizer.mayStillRead(watch.identity, watch.range) { return watch }
+        watches[number]?.isRevoked = true
+        revokedCount += 1
+        context.kv.cancel(watch: number, of: stream)
+        return nil
     }
 }
 
@@ -241,27 +256,31 @@ extension WatchCall: MVCCWatchSink {
         if !rejections.isEmpty { sendRejections() }
     }
 
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64) {
-        guard let watch = watches[watch], watch.reason.isEmpty else { return }
+    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
+        guard let watch = permittedWatch(watch) else { return }
         context.metrics.counts.eventsSent &+= UInt64(events.count)
-        let encoded = events.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }
-        let bytes = encoded.reduce(0) { $0 + $1.readableBytes }
-        guard watch.isFragmented, bytes >= context.limits.maxMessageBytes, events.count > 1 else {
-            var response = makeResponse(watch.id, revision: revision, capacity: bytes)
-            for event in encoded { response.writeImmutableBuffer(event) }
-            return responseStream.send(response)
+        var rest = events[...]
+        while let first = rest.first?.event.state.modified {
+            let sent = revision == nil ? rest.prefix { $0.event.state.modified == first } : rest
+            send(sent.lazy.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }, to: watch, revision: revision ?? first)
+            rest = rest[sent.endIndex...]
         }
-        var rest = encoded[...]
+    }
+
+    /// Sends encoded events as one response, or as its fragments. Those are sent together: etcd's client loses events if another
+    /// watch's response comes between them.
+    private func send(_ parts: some RandomAccessCollection<ByteBuffer>, to watch: Watch, revision: Int64) {
+        let maxBytes = watch.isFragmented ? context.limits.maxMessageBytes - Self.envelopeBytes : .max
+        var rest = parts[...]
         while !rest.isEmpty {
-            var (count, length) = (0, 64)
-            for event in rest {
-                length += event.readableBytes
-                if count > 0, length >= context.limits.maxMessageBytes { break }
-                count += 1
+            var (count, bytes) = (0, 0)
+            for part in rest {
+                if count > 0, bytes + part.readableBytes >= maxBytes { break }
+                (count, bytes) = (count + 1, bytes + part.readableBytes)
             }
-            var response = makeResponse(watch.id, revision: revision, capacity: length)
+            var response = makeResponse(watch.id, revision: revision, capacity: bytes)
             response.writeField(7, count < rest.count)
-            for event in rest.prefix(count) { response.writeImmutableBuffer(event) }
+            for part in rest.prefix(count) { response.writeImmutableBuffer(part) }
             responseStream.send(response)
             rest = rest.dropFirst(count)
         }
@@ -271,37 +290,27 @@ extension WatchCall: MVCCWatchSink {
         guard let wantsPrevious = watches[number]?.wantsPrevious else { return }
         var part = ByteBuffer()
         // A copy has no spare capacity.
-        func endPart() { watches[number]?.held.parts.append(ByteBuffer(bytes: part.readableBytesView)) }
+        func endPart() { held[number, default: ([], 0)].parts.append(ByteBuffer(bytes: part.readableBytesView)) }
         for event in events {
             let encoded = wantsPrevious ? event.withPrevious : event.plain
-            if part.readableBytes > 0, 64 + part.readableBytes + encoded.readableBytes >= context.limits.maxMessageBytes {
+            if part.readableBytes > 0, Self.envelopeBytes + part.readableBytes + encoded.readableBytes >= context.limits.maxMessageBytes {
                 endPart()
                 part.clear()
             }
             part.writeImmutableBuffer(encoded)
         }
         endPart()
-        watches[number]?.held.events += events.count
+        held[number]?.events += events.count
     }
 
-    /// Fragments are sent together too: etcd's client loses events if another watch's response comes between them.
     func endHolding(watch number: Int64, sendingAt revision: Int64?) {
-        guard var watch = watches[number] else { return }
-        watches[number]?.held = ([], 0)
-        guard let revision, watch.reason.isEmpty else { return }
-        context.metrics.counts.eventsSent &+= UInt64(watch.held.events)
-        while !watch.held.parts.isEmpty {
-            let parts = watch.held.parts.prefix(watch.isFragmented ? 1 : .max)
-            var response = makeResponse(watch.id, revision: revision, capacity: parts.reduce(0) { $0 + $1.readableBytes })
-            response.writeField(7, parts.count < watch.held.parts.count)
-            for part in parts { response.writeImmutableBuffer(part) }
-            watch.held.parts.removeFirst(parts.count)
-            responseStream.send(response)
-        }
+        guard let (parts, events) = held.removeValue(forKey: number), let revision, let watch = permittedWatch(number) else { return }
+        context.metrics.counts.eventsSent &+= UInt64(events)
+        send(parts, to: watch, revision: revision)
     }
 
     func progress(watch: Int64?, revision: Int64) {
-        if let watch, watches[watch]?.reason.isEmpty != true { return }
+        if let watch, permittedWatch(watch) == nil { return }
         // The events of a revoked watch are dropped, so a notification must not cover it. The request follows its cancellation.
         if watch == nil, revokedCount > 0, let stream { return context.kv.requestProgress(of: stream) }
         responseStream.send(makeResponse(watch.flatMap { watches[$0]?.id } ?? -1, revision: revision))
@@ -310,14 +319,14 @@ extension WatchCall: MVCCWatchSink {
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
         guard let removed = watches.removeValue(forKey: watch) else { return }
         responseStream.chargeState(-removed.allocatedBytes)
-        if !removed.reason.isEmpty { revokedCount -= 1 }
+        if removed.isRevoked { revokedCount -= 1 }
         // The ID may already belong to a new watch.
         if numbers[removed.id] == watch { numbers[removed.id] = nil }
         // etcd reports no header revision for a watch that was cancelled by compaction.
         var response = makeResponse(removed.id, revision: compacted == nil ? revision : 0)
         response.writeField(4, true)
         if let compacted { response.writeField(5, compacted) }
-        if !removed.reason.isEmpty { response.writeField(6, Array(removed.reason.utf8)) }
+        if removed.isRevoked { response.writeField(6, Array(V3Error.permissionDenied.goDescription.utf8)) }
         responseStream.send(response)
         lastReportedNumber = max(lastReportedNumber, watch)
         if !rejections.isEmpty { sendRejections() }

@@ -13,8 +13,6 @@ final class CancellableRead: Cancellable, Sendable {
         pending = Mutex(.read(V3Reads.ClientRead(number: number, operation: operation, cancellation: cancellation)))
     }
 
-    init(_ query: HistoryQuery) { pending = Mutex(.history(query)) }
-
     /// Nil once it is cancelled.
     var request: V3Reads.Request? { pending.withLock { $0 } }
 

@@ -25,11 +25,10 @@ final class V3Reads: @unchecked Sendable {
 
     enum Request: Sendable {
         case read(ClientRead)
-        /// A `read` or a `history`.
         case cancellable(CancellableRead)
         /// One chunk of a read that `V3ScanWorker` runs.
         case chunk(V3ScanWorker.ChunkQuery)
-        /// Reads the history for the unsynced watchers of a stream.
+        /// Reads the history for a group of unsynced watchers.
         case history(HistoryQuery)
         /// Adds `rest` to the count index, and then repeats the read. The pages of `loaded` have just been prefetched.
         case index(ClientRead, rest: KeyRange, loaded: KeyRange?)
@@ -184,14 +183,10 @@ final class V3Reads: @unchecked Sendable {
                 return nil
             }
         case .history(let query):
-            // Compacted while it waited. The loop cancels those watchers when it builds the next query.
-            guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else {
-                return .changes(query, [], next: query.cursor?.revision ?? query.from, rest: nil)
-            }
             let history = machine.detachCatchUp(
                 from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
                 maxChanges: Self.maxHistoryEvents,
-                maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit)
+                maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted)
             let buffered = try bufferedRest(of: query, machine)
             startScan(holding: nil) { (file) throws(StorageError) in
                 let found = try history.run(on: file)
@@ -253,7 +248,7 @@ final class V3Reads: @unchecked Sendable {
         let found = try machine.catchUp(
             from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
             maxChanges: Self.maxHistoryEvents,
-            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit)
+            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted, isRetained: environment.pins.isAvailable)
         return .changes(query, found.events, next: found.next, rest: found.rest)
     }
 

@@ -1,3 +1,4 @@
+import Algorithms
 import MVCC
 import SQLite
 
@@ -19,12 +20,21 @@ extension BufferedMVCCTable {
         /// The limits within one revision. A larger one is read in pieces, by requests with a `cursor`.
         var pieceLimit = RangeLimit.none
         var cursor: HistoryCursor?
+
+        /// The request as an open transaction with this compaction revision can serve it; nil if its first rows may be gone.
+        func limited(by storedCompaction: Int64, _ isRetained: (Int64) -> Bool) -> HistoryRequest? {
+            var request = self
+            if storedCompaction > compacted, !isRetained(compacted) { request.compacted = storedCompaction }
+            return first >= request.compacted ? request : nil
+        }
     }
 
     /// The progress and results of a history read.
     struct HistoryCollector {
         let request: HistoryRequest
         var events: [MVCCEvent] = []
+        /// The union of the requested ranges: disjoint and in order.
+        private(set) var ranges: [KeyRange] = []
         private var scannedChanges = 0
         private var bytes = 0
         private var revision: Int64 = 0
@@ -41,7 +51,12 @@ extension BufferedMVCCTable {
         /// A short history arrives in one response, as in etcd, however slow the read is.
         private static let minChanges = 64
 
-        init(_ request: HistoryRequest) { self.request = request }
+        init(_ request: HistoryRequest) {
+            self.request = request
+            for range in request.ranges.sorted(by: { $0.start.compareBytes(to: $1.start) < 0 }) where !range.isEmpty {
+                ranges.append(ranges.last?.contains(range.start) == true ? ranges.removeLast().spanning(range) : range)
+            }
+        }
 
         /// Returns false if the change is left for the next call.
         ///
@@ -80,7 +95,10 @@ extension BufferedMVCCTable {
             request.cursor.flatMap { change < $0.deletionEnd ? $0.key : nil } ?? []
         }
 
-        func matches(_ key: [UInt8]) -> Bool { request.ranges.contains { $0.contains(key) } }
+        func matches(_ key: [UInt8]) -> Bool {
+            let following = ranges.partitioningIndex { $0.start.compareBytes(to: key) > 0 }
+            return following > 0 && ranges[following - 1].contains(key)
+        }
 
         /// A newly created key has no previous state.
         func wantsPrevious(revision: Int64, version: Int64) -> Bool {
@@ -113,9 +131,11 @@ extension BufferedMVCCTable {
 
     /// - Returns: The events, and the revision to resume from. With a cursor in the request, the events are one piece of its
     ///   revision. Otherwise they are whole revisions, and there are none if `rest` is set.
-    func changes(_ request: HistoryRequest) throws(StorageError) -> HistoryChunk {
+    func changes(_ request: HistoryRequest, isRetained: (Int64) -> Bool = { _ in false }) throws(StorageError) -> HistoryChunk {
         guard request.first <= request.last else { return ([], request.first, nil) }
         return try reader.withSnapshot { () throws(StorageError) in
+            let stored = try mapErrors { () throws(SQLiteError) in try rows.counters() }
+            guard let request = request.limited(by: stored.compacted, isRetained) else { return ([], request.first, nil) }
             var scan = HistoryCollector(request)
             let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
             // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
@@ -149,7 +169,7 @@ extension BufferedMVCCTable {
     /// Derives the events of a tombstone that is not flushed from the state before it, for the watched keys only.
     private func read(_ tombstone: RangeTombstone, _ scan: inout HistoryCollector) throws(StorageError) {
         let revision = tombstone.deletion.revision
-        let watched = scan.request.ranges.compactMap(tombstone.deletion.range.intersection)
+        let watched = scan.ranges.compactMap(tombstone.deletion.range.intersection)
         let unread = KeyRange(scan.firstUnreadKey(at: tombstone.first), .open)
         guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: revision, version: 0)

@@ -206,9 +206,7 @@ package final class RevisionReader {
     /// Reads flushed changes in one short transaction. Returns none if a compaction has overtaken the request.
     func changes(_ request: BufferedMVCCTable.HistoryRequest) throws(StorageError) -> HistoryChunk {
         let transaction = try begin(reaching: request.last)
-        guard request.first >= transaction.compacted else { return ([], request.first, nil) }
-        var request = request
-        request.compacted = max(request.compacted, transaction.compacted)
+        guard let request = request.limited(by: transaction.compacted, isRetained) else { return ([], request.first, nil) }
         var scan = BufferedMVCCTable.HistoryCollector(request)
         try mapErrors { () throws(SQLiteError) in
             let first =

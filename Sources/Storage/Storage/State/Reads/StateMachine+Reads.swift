@@ -63,8 +63,7 @@ extension StateMachine {
 
     /// Whether a history query starts in the file.
     package func isHistoryStored(from revision: Int64, cursor: HistoryCursor?) -> Bool {
-        let first = cursor?.revision ?? revision
-        return first >= revisions.compacted && first <= mvccTable.storedRevision
+        cursor?.revision ?? revision <= mvccTable.storedRevision
     }
 
     /// Like `catchUp`, but it ends with the last flushed revision, and leaves `self.wantsPrevious` to the caller.
@@ -72,12 +71,12 @@ extension StateMachine {
     /// - Precondition: `isHistoryStored`.
     package func detachCatchUp(
         from revision: Int64, cursor: HistoryCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
-        pieceLimit: RangeLimit
+        pieceLimit: RangeLimit, compacted: Int64
     ) -> DetachedHistory {
         DetachedHistory(
             request: BufferedMVCCTable.HistoryRequest(
                 first: cursor?.revision ?? revision, last: cursor?.revision ?? mvccTable.storedRevision, ranges: ranges,
-                wantsPrevious: wantsPrevious, compacted: revisions.compacted, maxChanges: maxChanges, maxBytes: maxBytes,
+                wantsPrevious: wantsPrevious, compacted: compacted, maxChanges: maxChanges, maxBytes: maxBytes,
                 pieceLimit: pieceLimit, cursor: cursor))
     }
 
