@@ -6,6 +6,7 @@ final class EventBatch {
     private let events: [MVCCEvent]
     /// Indexes of `events`.
     private let byKey: [Int]
+    private let firstRevision: Int64
     private var shared: [SharedMVCCEvent?]
     private let queue: WatchQueue
     /// Consecutive watchers often want the same events.
@@ -21,6 +22,7 @@ final class EventBatch {
     init(_ events: [MVCCEvent], chargedTo queue: WatchQueue) {
         (self.events, self.queue) = (events, queue)
         byKey = events.indices.sorted { events[$0].state.key.compareBytes(to: events[$1].state.key) < 0 }
+        firstRevision = events.lazy.map(\.state.modified).min() ?? 0
         shared = Array(repeating: nil, count: events.count)
         queue.charge(2 * events.count)
     }
@@ -36,7 +38,7 @@ final class EventBatch {
         queue.charge(2 + (end - start) / 16)
         guard start < end else { return [] }
         let selection = Selection(
-            keys: start..<end, from: max(watcher.next, events[0].state.modified), withoutPuts: options.withoutPuts,
+            keys: start..<end, from: max(watcher.next, firstRevision), withoutPuts: options.withoutPuts,
             withoutDeletions: options.withoutDeletions)
         if let last, last.selection == selection { return last.events }
         queue.charge(2 * (end - start))

@@ -173,6 +173,8 @@ private final class ForwardedStream: MVCCWatchSink {
     var token: WatchStreamToken?
     /// Whether the real sink may not accept events. The connection loop then owes a `resume`.
     var isPaused = false
+    /// Sent since the last pause. The replays of one stream must not fill the queue for all others.
+    private var historyBytes = 0
     private let watches: ForwardedWatches
     private let number: UInt64
 
@@ -191,7 +193,8 @@ private final class ForwardedStream: MVCCWatchSink {
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         let (positions, bytes) = watches.add(events)
         watches.end.reply(.v3Events(stream: number, watch: watch, events: positions, revision: revision))
-        if bytes >= Self.largeDeliveryBytes { pause() }
+        if revision != nil { historyBytes += bytes }
+        if max(bytes, historyBytes) >= Self.largeDeliveryBytes { pause() }
     }
 
     func hold(_ events: [SharedMVCCEvent], watch: Int64) {
@@ -220,7 +223,7 @@ private final class ForwardedStream: MVCCWatchSink {
 
     /// Accepts no events until the real sink does.
     private func pause() {
-        isPaused = true
+        (isPaused, historyBytes) = (true, 0)
         call { $0.resumeIfAccepting() }
     }
 

@@ -44,6 +44,7 @@ final class WatchCall: RequestStream {
     private var rejections: Deque<(after: Int64, response: ByteBuffer)> = []
     /// The watches that have lost their permission and whose cancellation the replica has not reported yet.
     private var revokedCount = 0
+    private var isPaused = false
     private var mustResume = false
     private var hasEnded = false
     /// A denied request that is retried once this member has applied everything acknowledged, and the messages received after it.
@@ -55,6 +56,8 @@ final class WatchCall: RequestStream {
     private static let maxWatches = 100_000
     /// Room for the fields of a response other than its events.
     private static let envelopeBytes = 64
+    /// Further requests wait until the replica has created these watches, so that one stream cannot occupy either loop.
+    private static let maxUnreported: Int64 = 64
     private static let maxRetryBytes = 256 << 10
 
     init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
@@ -170,6 +173,10 @@ final class WatchCall: RequestStream {
             id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
         responseStream.chargeState(watches[lastNumber]?.allocatedBytes ?? 0)
         context.traffic.count(.range(RangeRequest(watch.range)), by: caller)
+        if lastNumber - lastReportedNumber >= Self.maxUnreported, !isPaused {
+            isPaused = true
+            responseStream.pauseRequests()
+        }
         context.kv.add(watch, to: stream)
         return true
     }
@@ -254,6 +261,9 @@ extension WatchCall: MVCCWatchSink {
         responseStream.send(response)
         lastReportedNumber = max(lastReportedNumber, watch)
         if !rejections.isEmpty { sendRejections() }
+        guard isPaused, watch == lastNumber else { return }
+        isPaused = false
+        responseStream.resumeRequests()
     }
 
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
