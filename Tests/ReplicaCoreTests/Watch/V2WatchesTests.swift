@@ -10,7 +10,9 @@ struct V2WatchesTests {
     private var host: FakeHost { fixture.host }
 
     /// - Parameter lookup: Nil to leave the lookup running.
-    private func watch(isStream: Bool = false, since: UInt64 = 0, lookup: HistoryLookup? = .nothing) -> (sink: Sink, token: WatchToken) {
+    private func watch(isStream: Bool = false, since: UInt64 = 0, lookup: HistoryLookup? = .nothing) -> (
+        sink: Sink, token: WatchToken
+    ) {
         let sink = Sink()
         let token = watches.watch("/w", recursive: true, isStream: isStream, since: since, sink: sink)
         if let lookup { watches.handleLookup(token, "/w", lookup, at: 1) }
@@ -19,7 +21,9 @@ struct V2WatchesTests {
     }
 
     private func event(_ index: UInt64) -> Event {
-        Event(.set, index: index, path: "/w/k", node: TreeNode(isDirectory: false, created: index, modified: index), previous: nil, time: 0)
+        Event(
+            .set, index: index, path: "/w/k", node: TreeNode(isDirectory: false, created: index, modified: index), previous: nil,
+            time: 0)
     }
 
     private func apply(_ indexes: UInt64...) { fixture.apply(indexes.map { .event(event($0)) }) }
@@ -48,7 +52,9 @@ struct V2WatchesTests {
     }
 
     @Test func historyResultEndsEvenAStream() {
-        let (stream, late) = (watch(isStream: true, since: 2, lookup: .event(event(2))), watch(since: 1, lookup: .cleared(oldest: 2)))
+        let (stream, late) = (
+            watch(isStream: true, since: 2, lookup: .event(event(2))), watch(since: 1, lookup: .cleared(oldest: 2))
+        )
         apply(5)
         #expect(stream.sink.calls == ["started", "push", "flush"] && late.sink.calls == ["cleared"] && host.unwatched.count == 2)
     }
@@ -58,7 +64,8 @@ struct V2WatchesTests {
         watches.resync(since: 9)
         apply(9)
         watches.handleLookup(once.token, "/w", .nothing, at: 9)
-        #expect(stream.sink.calls == ["started", "ended"] && once.sink.calls == ["started"] && host.lookups.last?.request.since == 9)
+        #expect(
+            stream.sink.calls == ["started", "ended"] && once.sink.calls == ["started"] && host.lookups.last?.request.since == 9)
         apply(10)
         #expect(once.sink.calls == ["started", "push", "flush"])
     }

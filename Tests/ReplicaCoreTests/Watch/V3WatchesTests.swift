@@ -48,7 +48,9 @@ struct V3WatchesTests {
         MVCCEvent(KeyValue(key: Array("/k".utf8), created: revision, modified: revision, version: 1))
     }
 
-    private func watch(_ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on other: WatchStreamToken? = nil) {
+    private func watch(
+        _ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on other: WatchStreamToken? = nil
+    ) {
         var watch = MVCCWatch(id: id, range: KeyRange(Array(key.utf8)))
         (watch.since, watch.wantsProgress) = (since, wantsProgress)
         watches.add(watch, to: other ?? stream)
@@ -62,7 +64,9 @@ struct V3WatchesTests {
     }
 
     private func apply(_ revisions: ClosedRange<Int64>, compacted: Int64 = 5, deletions: [LargeDeletion] = []) {
-        let outcomes = revisions.map { AppliedOutcome.revisions(.success(.operation(.put(previous: nil))), events: [event($0)], revision: $0) }
+        let outcomes = revisions.map {
+            AppliedOutcome.revisions(.success(.operation(.put(previous: nil))), events: [event($0)], revision: $0)
+        }
         fixture.apply(outcomes, deletions: deletions, revisions: (revisions.upperBound, compacted))
     }
 
@@ -168,7 +172,10 @@ struct V3WatchesTests {
         #expect(watches.counts.unsynced == 2 && host.heldRevisions == [10] && host.historyQueries.map(\.compacted) == [10])
         try respond(pieces: 1, isLast: true)
         try respond(upTo: 12)
-        #expect(sink.calls == ["hold 1: 1", "hold 2: 1", "hold 1: 1", "send 1", "hold 2: 1", "send 2", "events 1: 12", "events 2: 12"])
+        #expect(
+            sink.calls == [
+                "hold 1: 1", "hold 2: 1", "hold 1: 1", "send 1", "hold 2: 1", "send 2", "events 1: 12", "events 2: 12",
+            ])
         tick()
         #expect(host.heldRevisions.isEmpty)
     }

@@ -65,7 +65,11 @@ final class IntervalTree<Value> {
     func insert(_ value: Value, at position: Position, end: [UInt8]?) {
         func insert(into node: Node?) -> Node {
             guard let node else { return Node(position, end: end, value) }
-            if position.precedes(node.position) { node.left = insert(into: node.left) } else { node.right = insert(into: node.right) }
+            if position.precedes(node.position) {
+                node.left = insert(into: node.left)
+            } else {
+                node.right = insert(into: node.right)
+            }
             return node.rebalanced()
         }
         root = insert(into: root)

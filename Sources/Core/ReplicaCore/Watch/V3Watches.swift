@@ -113,7 +113,10 @@ package final class V3Watches: ReplicaComponent {
 
     func handleApplied(_ batch: AppliedBatch) {
         revisions = batch.revisions
-        if hub.counts.synced == 0, queue.isIdle { return hub.revisions = revisions }
+        if hub.counts.synced == 0, queue.isIdle {
+            hub.revisions = revisions
+            return
+        }
         var pending: [MVCCEvent] = []
         for index in batch.results.indices {
             guard case .revisions(_, let events, _) = batch.results[index].outcome else { continue }
@@ -126,7 +129,9 @@ package final class V3Watches: ReplicaComponent {
             for deletion in deletions {
                 let first = min(deletions[0].revision, events.first?.state.modified ?? .max)
                 submit { [self] in
-                    hub.visitSynced(in: [deletion.range]) { [self] in if !$0.options.withoutDeletions { markUnsynced($0, at: first) } }
+                    hub.visitSynced(in: [deletion.range]) { [self] in
+                        if !$0.options.withoutDeletions { markUnsynced($0, at: first) }
+                    }
                 }
             }
             if pending.isEmpty { pending = events } else { pending += events }
@@ -143,14 +148,17 @@ package final class V3Watches: ReplicaComponent {
             var allowance = queue.delay < Self.overload.nanoseconds ? Int.max : Self.overload.watchers
             hub.visitSynced(in: batch.keys) { [self] watcher in
                 allowance -= 1
-                let isServed = allowance >= 0 && watcher.stream.acceptsEvents && hub.send(batch.events(for: watcher), to: watcher, at: now)
+                let isServed =
+                    allowance >= 0 && watcher.stream.acceptsEvents && hub.send(batch.events(for: watcher), to: watcher, at: now)
                 if !isServed { markUnsynced(watcher, at: first) }
             }
         }
     }
 
     /// A watcher may be waiting for a revision in the future.
-    private func markUnsynced(_ watcher: V3Watcher, at revision: Int64) { catchUp.add(watcher, from: max(watcher.next, revision)) }
+    private func markUnsynced(_ watcher: V3Watcher, at revision: Int64) {
+        catchUp.add(watcher, from: max(watcher.next, revision))
+    }
 
     func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
         submit { [catchUp] in catchUp.handleHistory(query, events, next: next, rest: rest) }
@@ -206,7 +214,9 @@ package final class V3Watches: ReplicaComponent {
         lastProgressScan = now
         hub.visitSynced(in: [Self.allKeys]) { [hub] watcher in
             let isDue = watcher.options.wantsProgress && now - watcher.lastNotifiedAt >= interval
-            guard isDue, watcher.next - 1 <= current, watcher.stream.unsyncedCount == 0, watcher.stream.acceptsEvents else { return }
+            guard isDue, watcher.next - 1 <= current, watcher.stream.unsyncedCount == 0, watcher.stream.acceptsEvents else {
+                return
+            }
             watcher.lastNotifiedAt = now
             watcher.stream.sink?.progress(watch: watcher.id, revision: current)
             hub.touch(watcher.stream)

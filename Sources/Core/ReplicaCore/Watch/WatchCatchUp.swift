@@ -46,19 +46,26 @@ final class WatchCatchUp: ReplicaComponent {
     private static let watchersPerWake = 64
 
     init(_ hub: V3WatchHub, state: AppliedState) {
-        (context, self.hub, skippedRevisions, oldestRevision) = (hub.context, hub, state.skippedRevisions, state.revisions.compacted)
+        (context, self.hub, skippedRevisions, oldestRevision) = (
+            hub.context, hub, state.skippedRevisions, state.revisions.compacted
+        )
     }
 
     /// Makes a watcher continue from the history at `revision`.
     func add(_ watcher: V3Watcher, from revision: Int64) {
-        if watcher.state == .synced { watcher.pin = pins.pin(max(revision - 1, oldestRevision), in: stateQueue, at: timers.monotonic) }
+        if watcher.state == .synced {
+            watcher.pin = pins.pin(max(revision - 1, oldestRevision), in: stateQueue, at: timers.monotonic)
+        }
         watcher.next = revision
         if watcher.state != .stalled { enqueue(watcher) }
     }
 
     /// Continues with some of the stream's stalled watchers. Their results touch the stream, which wakes the next ones.
     func wake(_ stream: MVCCWatchStream) {
-        guard stream.unsyncedCount > 0 else { return stream.stalled = ([], []) }
+        guard stream.unsyncedCount > 0 else {
+            stream.stalled = ([], [])
+            return
+        }
         guard stream.acceptsEvents else { return }
         func take(from stalled: inout Deque<V3Watcher>) -> [V3Watcher] {
             var taken: [V3Watcher] = []
@@ -126,7 +133,9 @@ final class WatchCatchUp: ReplicaComponent {
         for watcher in group.watchers where group.contains(watcher) { cancelIfCompacted(watcher) }
         // A watcher that was rewound may have joined the same group again.
         group.watchers = group.watchers.filter(group.contains).uniqued(on: ObjectIdentifier.init)
-        guard let first = group.watchers.map(\.next).min(), let compacted = group.watchers.map(compactionRevision).min() else { return true }
+        guard let first = group.watchers.map(\.next).min(), let compacted = group.watchers.map(compactionRevision).min() else {
+            return true
+        }
         lanes[lane].reading = group
         stateQueue.readHistory(
             HistoryQuery(
@@ -155,7 +164,8 @@ final class WatchCatchUp: ReplicaComponent {
     ///   - next: The first revision that is not complete.
     ///   - rest: Where to continue if that revision is read in pieces.
     func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
-        guard let lane = lanes.firstIndex(where: { $0.reading?.number == query.number }), let group = lanes[lane].reading.take() else { return }
+        guard let lane = lanes.firstIndex(where: { $0.reading?.number == query.number }), let group = lanes[lane].reading.take()
+        else { return }
         let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)
         let isCompacted = rest == nil && next == query.cursor?.revision ?? query.from
         group.cursor = rest

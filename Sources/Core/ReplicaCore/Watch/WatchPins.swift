@@ -32,7 +32,8 @@ struct WatchPins {
     mutating func releaseUnused(in state: any StateQueue, isServerBusy: Bool, at now: Int64) {
         for index in pins.indices.reversed() {
             if isServerBusy { pins[index].usedAt = now }
-            let hasExpired = now - pins[index].usedAt > Self.idleNanoseconds || now - pins[index].createdAt > Self.lifetimeNanoseconds
+            let hasExpired =
+                now - pins[index].usedAt > Self.idleNanoseconds || now - pins[index].createdAt > Self.lifetimeNanoseconds
             guard hasExpired || isKnownUniquelyReferenced(&pins[index]) else { continue }
             if let revision = pins.remove(at: index).revision.take() { state.releaseRevision(revision) }
         }

@@ -410,7 +410,8 @@ package final class StateMachine {
         return try mvccStore.table.changes(
             BufferedMVCCTable.HistoryRequest(
                 first: first, last: cursor?.revision ?? mvccStore.current, ranges: ranges, wantsPrevious: wantsPrevious,
-                compacted: compacted ?? mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit, cursor: cursor
+                compacted: compacted ?? mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit,
+                cursor: cursor
             ), isRetained: isRetained)
     }
 

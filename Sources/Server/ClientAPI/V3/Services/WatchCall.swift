@@ -303,7 +303,9 @@ extension WatchCall: MVCCWatchSink {
         func endPart() { held[number, default: ([], 0)].parts.append(ByteBuffer(bytes: part.readableBytesView)) }
         for event in events {
             let encoded = wantsPrevious ? event.withPrevious : event.plain
-            if part.readableBytes > 0, Self.envelopeBytes + part.readableBytes + encoded.readableBytes >= context.limits.maxMessageBytes {
+            if part.readableBytes > 0,
+                Self.envelopeBytes + part.readableBytes + encoded.readableBytes >= context.limits.maxMessageBytes
+            {
                 endPart()
                 part.clear()
             }
@@ -314,7 +316,9 @@ extension WatchCall: MVCCWatchSink {
     }
 
     func endHolding(watch number: Int64, sendingAt revision: Int64?) {
-        guard let (parts, events) = held.removeValue(forKey: number), let revision, let watch = permittedWatch(number) else { return }
+        guard let (parts, events) = held.removeValue(forKey: number), let revision, let watch = permittedWatch(number) else {
+            return
+        }
         context.metrics.counts.eventsSent &+= UInt64(events)
         send(parts, to: watch, revision: revision)
     }

@@ -248,7 +248,8 @@ final class V3Reads: @unchecked Sendable {
         let found = try machine.catchUp(
             from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
             maxChanges: Self.maxHistoryEvents,
-            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted, isRetained: environment.pins.isAvailable)
+            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted,
+            isRetained: environment.pins.isAvailable)
         return .changes(query, found.events, next: found.next, rest: found.rest)
     }
 
