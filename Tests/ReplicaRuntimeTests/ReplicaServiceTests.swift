@@ -219,7 +219,7 @@ struct ReplicaServiceTests {
                 host.service.propose(Command(.set, TreePath("/k\(number)")), client: []) { _ in
                     completions.change { $0[number, default: 0] += 1 }
                 }
-                host.service.read("/k", recursive: false, quorum: false) { _ in
+                host.service.read("/k", recursive: false, quorum: false, encoder: nil) { _ in
                     completions.change { $0[1000 + number, default: 0] += 1 }
                 }
             }

@@ -48,6 +48,6 @@ struct WaitingTests {
         #expect(try failures(of: "/v3/auth/user/add", [#"{"name":"u","password":"p"}"#], on: server) == 0)
         #expect(try failures(of: "/v3/maintenance/snapshot", ["{}", "{}"], on: server) == 0)
         #expect(try failures(of: "/etclite/inspect/v3/usage", ["{}", "{}"], on: server) == 0)
-        #expect(try server.stop() == .exit(0))
+        #expect(try server.stop() == .signal(SIGTERM))
     }
 }
