@@ -13,7 +13,7 @@ struct ReplacementSearch {
     private var failures: [String: String] = [:]
     /// The start of the search, or the last time that a peer was serving another member.
     private var waitingSince = ContinuousClock.now
-    /// Doubles with each snapshot that was downloaded in vain, since an idle peer would send the same one again.
+    /// Doubles with each snapshot that was downloaded without success, since an idle peer would send the same one again.
     private var pauseMilliseconds = 500
 
     init(_ repair: StateRepair, peers: [String], client: PeerClient, replica: ReplicaConfiguration) {
