@@ -138,6 +138,12 @@ final class FakeReplica: V2Backend {
         }
     }
 
+    var isQuarantined: Bool { false }
+    var quarantinedMembers: [UInt64] { [] }
+    func takeTiming() -> RequestTiming? { nil }
+    func scheduleBulkWork(_ body: @escaping () -> Void) { body() }
+    func refreshStatistics(completion: @escaping () -> Void) { completion() }
+
     func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
         if let body = cachedListings[Listing(path: path, isRecursive: recursive)] { return .listing(body) }
         switch tree.get(path, recursive: recursive) {

@@ -36,7 +36,31 @@ struct LessorTests {
         #expect(lessor.time(1, at: 100 * Self.second)?.remainingSeconds == 11)
         #expect(lessor.takeExpired(at: 111 * Self.second, maxCount: 10) == [1])
         lessor.stopLeading()
-        #expect(lessor.takeExpired(at: .max, maxCount: 10).isEmpty && lessor.ids == [1, 2])
+        #expect(lessor.takeExpired(at: .max, maxCount: 10).isEmpty && lessor.list() == [1, 2])
+    }
+
+    @Test func newLeaderStartsTimersInSlicesAndServesEveryLeaseMeanwhile() {
+        var lessor = Lessor((1...3000).map { ($0, 10) }, checkpoint: LeaseCheckpoint(clock: 0, deadlines: [2997: 4000]))
+        lessor.startLeading(at: 0, grace: 0)
+        #expect(lessor.heapCount < 2000)
+        #expect(lessor.time(2997, at: Self.second)?.remainingSeconds == 3 && lessor.list().first == 2997)
+        #expect(lessor.renew(3000, at: Self.second) != nil)
+        lessor.revoked([2998, 2999])
+        lessor.granted(2998, seconds: 9, at: Self.second)
+        while lessor.fillHeap() {}
+        var expired: [Int64] = []
+        while lessor.hasExpired(at: 10 * Self.second) { expired += lessor.takeExpired(at: 10 * Self.second, maxCount: 250) }
+        let expected: [Int64] = [2997] + Array(1...2996) + [2998]
+        #expect(expired == expected)
+    }
+
+    @Test func renewedLeasesAreRequeuedInSlices() {
+        var lessor = Lessor((1...1500).map { ($0, 10) })
+        lessor.startLeading(at: 0, grace: 0)
+        while lessor.fillHeap() {}
+        for lease in Int64(1)..<1500 { _ = lessor.renew(lease, at: Self.second) }
+        #expect(lessor.takeExpired(at: 10 * Self.second, maxCount: 10).isEmpty)
+        #expect(lessor.takeExpired(at: 10 * Self.second, maxCount: 10) == [1500])
     }
 
     @Test func leaseThatRanOutWhileRenewalsWereRefusedGetsItsFullTimeAgain() {
@@ -61,7 +85,7 @@ struct LessorTests {
         #expect(lessor.takeExpired(at: 8 * Self.second, maxCount: 10) == [8])
         lessor.revoked([8])
         #expect(lessor.takeExpired(at: 9 * Self.second, maxCount: 10) == [7])
-        #expect(lessor.ids == [7])
+        #expect(lessor.list() == [7])
     }
 
     @Test("Revoked leases do not stay in the heap, and an ID that was granted again expires once")
@@ -91,6 +115,6 @@ struct LessorTests {
         #expect(lessor.takeExpired(at: 100 * Self.second, maxCount: 100) == [4, 5, 6, 7, 8, 9, 10])
         #expect(lessor.time(99, at: 0)?.grantedSeconds == .max)
         lessor.granted(50, seconds: 1, at: 0)
-        #expect(lessor.ids == [1, 50, 2, 3, 4, 5, 6, 7, 8, 9, 10, 99], "ordered by expiry time")
+        #expect(lessor.list() == [1, 50, 2, 3, 4, 5, 6, 7, 8, 9, 10, 99], "ordered by expiry time")
     }
 }

@@ -16,7 +16,7 @@ struct FlushWorkerTests {
         let worker = FlushWorker(
             store: try StateWriter(data.stateDatabase, historyEvents: 10), directory: data.path, historyEvents: 10,
             fileLock: StateFileLock(),
-            mailbox: LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
+            mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
             logEvent: { _ in }, fail: { fatalError("\($0)") })
         let completed = Shared(0)
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }

@@ -26,7 +26,7 @@ final class ReadPoolTests {
         store = try StateWriter(data.stateDatabase, historyEvents: 10)
         // Results count as queued while their receipts exist.
         let receipts = Shared<[LoopMailbox.Receipt]>([])
-        mailbox = LoopMailbox(
+        mailbox = try LoopMailbox(
             loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in },
             forward: { receipt in receipts.change { $0.append(receipt) } })
         var environment = ReadPool.Environment(path: data.stateDatabase, pins: RevisionPins(), mailbox: mailbox) {

@@ -9,11 +9,7 @@ package final class Accounts: ReplicaComponent {
     package private(set) var store: V2AuthStore
     /// Incremented on every change of `store`.
     package private(set) var version: UInt64 = 0
-    /// Called after `store` has changed.
-    package var onChange: (() -> Void)?
-    /// Called after `store.v3` has changed.
-    package var onV3Change: (() -> Void)?
-    package var tokens: any SimpleTokenHolder
+    package let tokens: Guarded<SimpleTokenStore>
     private let membership: Membership
     private let proposals: Proposals
 
@@ -22,17 +18,7 @@ package final class Accounts: ReplicaComponent {
         self.store = store
         self.membership = membership
         self.proposals = proposals
-        tokens = UnsharedTokens(SimpleTokenStore(timeToLive: Int64(context.configuration.tokenSeconds) * 1_000_000_000))
-    }
-
-    // Every request checks these, and reading them through `store` from another module would copy it.
-    package var isV2Enabled: Bool { store.isEnabled }
-    package var isV3Enabled: Bool { store.v3.isEnabled }
-    package var v3Store: V3AuthStore { store.v3 }
-
-    package func user(ofToken digest: [UInt8]) -> AuthName? {
-        let now = timers.monotonic
-        return tokens.withTokens { $0.user(digest, store.v3, version: version, at: now) }
+        tokens = Guarded(SimpleTokenStore(timeToLive: Int64(context.configuration.tokenSeconds) * 1_000_000_000))
     }
 
     // MARK: Changes
@@ -86,7 +72,7 @@ package final class Accounts: ReplicaComponent {
         for index in batch.results.indices {
             guard case .rangeAccess(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
             let now = timers.monotonic
-            tokens.withTokens { $0.add(user, digest: digest, version: version, at: now) }
+            tokens.withValue { $0.add(user, digest: digest, version: version, at: now) }
         }
     }
 
@@ -95,19 +81,14 @@ package final class Accounts: ReplicaComponent {
         guard new != old else { return }
         store = new
         version += 1
-        if new.v3 != old.v3 {
-            if new.v3.isEnabled != old.v3.isEnabled {
-                tokens.withTokens { $0.removeAll() }
-                logEvent(new.v3.isEnabled ? .v3AuthEnabled : .v3AuthDisabled)
-            }
-            if let onV3Change { work.add(.other(onV3Change)) }
+        if new.v3.isEnabled != old.v3.isEnabled {
+            tokens.withValue { $0.removeAll() }
+            logEvent(new.v3.isEnabled ? .v3AuthEnabled : .v3AuthDisabled)
         }
         if new.isEnabled, !old.isEnabled {
             logEvent(.v2AuthEnabled(guestHasFullAccess: new.role(BuiltIn.guest)?.permissions == .everything))
         } else if old.isEnabled, !new.isEnabled {
             logEvent(.v2AuthDisabled)
         }
-        // Queued before the response to the change, so that a watch that has lost its permission ends first.
-        if let onChange { work.add(.other(onChange)) }
     }
 }

@@ -1,4 +1,5 @@
 import Auth
+import DequeModule
 
 /// Maps the digests of simple tokens to users. Only the client knows the token itself.
 ///
@@ -16,11 +17,12 @@ package struct SimpleTokenStore: Sendable {
     }
 
     private var logins: [[UInt8]: Login] = [:]
-    private var lastPurge: Int64 = 0
+    /// The digests in the order in which they are examined for eviction, including those that a lookup has removed.
+    private var digests = Deque<[UInt8]>()
     private let timeToLive: Int64
 
     private static let maxLogins = 65_536
-    private static let purgeInterval: Int64 = 10_000_000_000
+    private static let sampleCount = 4
 
     /// - Parameter timeToLive: The idle time in nanoseconds after which a token expires.
     init(timeToLive: Int64) { self.timeToLive = timeToLive }
@@ -28,7 +30,8 @@ package struct SimpleTokenStore: Sendable {
     var count: Int { logins.count }
 
     mutating func add(_ user: V3User, digest: [UInt8], version: UInt64 = 0, at now: Int64) {
-        if logins.count >= Self.maxLogins || now - lastPurge >= Self.purgeInterval { purge(now) }
+        evict(at: now)
+        digests.append(digest)
         logins[digest] = Login(user: user.name, password: user.password, version: version, expiration: now + timeToLive)
     }
 
@@ -43,27 +46,15 @@ package struct SimpleTokenStore: Sendable {
         return login.user
     }
 
-    mutating func removeAll() { logins = [:] }
+    mutating func removeAll() { (logins, digests) = ([:], []) }
 
-    /// Removes expired tokens and, if the store is still full, the least recently used half.
-    private mutating func purge(_ now: Int64) {
-        lastPurge = now
-        logins = logins.filter { $0.value.expiration > now }
-        guard logins.count >= Self.maxLogins else { return }
-        let median = logins.values.map(\.expiration).sorted()[logins.count / 2]
-        logins = logins.filter { $0.value.expiration > median }
+    /// Examines the next few tokens. Removes the expired ones and, if the store is full, the least recently used of them.
+    private mutating func evict(at now: Int64) {
+        let sample = digests.prefix(Self.sampleCount).map { (digest: $0, expiration: logins[$0]?.expiration ?? now) }
+        let oldest = digests.count >= Self.maxLogins ? sample.min { $0.expiration < $1.expiration }?.digest : nil
+        digests.removeFirst(sample.count)
+        for (digest, expiration) in sample {
+            if expiration <= now || digest == oldest { logins[digest] = nil } else { digests.append(digest) }
+        }
     }
-}
-
-/// Owns a `SimpleTokenStore`. With connection loops, the host replaces the replica's own holder by one with a lock.
-package protocol SimpleTokenHolder: AnyObject {
-    func withTokens<Value: Sendable>(_ body: (inout SimpleTokenStore) -> Value) -> Value
-}
-
-final class UnsharedTokens: SimpleTokenHolder {
-    private var tokens: SimpleTokenStore
-
-    init(_ tokens: SimpleTokenStore) { self.tokens = tokens }
-
-    func withTokens<Value: Sendable>(_ body: (inout SimpleTokenStore) -> Value) -> Value { body(&tokens) }
 }

@@ -9,7 +9,6 @@ struct LeaseForwarder {
         let keys: LeaseKeyQuery.Selection?
         fileprivate let completion: (Result<LeaseTime?, Unavailable>) -> Void
         fileprivate var time: LeaseTime?
-        fileprivate(set) var attempt = 0
     }
 
     private var waitList = WaitList<Request>(maxPending: Self.maxPending)
@@ -40,12 +39,6 @@ struct LeaseForwarder {
     }
 
     func pendingRequest(_ number: UInt64) -> Request? { waitList[number] }
-
-    /// Returns the number of the new attempt, or nil if the request is no longer pending.
-    mutating func newAttempt(_ number: UInt64) -> Int? {
-        waitList[number]?.attempt += 1
-        return waitList[number]?.attempt
-    }
 
     enum NextStep {
         case callback(DeferredCallback)

@@ -12,6 +12,9 @@ package final class Leases: ReplicaComponent {
     private var lessor: Lessor
     /// The requests of this member's clients that wait for the leader.
     private var forwarder: LeaseForwarder
+    private var retries = DueQueue<Int64>()
+    private var isRetryScheduled = false
+    private var isSliceScheduled = false
 
     init(_ context: ReplicaContext, _ state: AppliedState, _ membership: Membership, _ proposals: Proposals, _ reads: Reads) {
         self.context = context
@@ -24,8 +27,7 @@ package final class Leases: ReplicaComponent {
 
     // MARK: Requests
 
-    /// Ordered by expiry time on the leader and by ID elsewhere.
-    package var ids: [Int64] { lessor.ids }
+    package var list: LeaseList { lessor.list }
 
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         startRequest(lease, renews: true, keys: nil, completion)
@@ -69,11 +71,20 @@ package final class Leases: ReplicaComponent {
     }
 
     private func scheduleRetry(_ number: UInt64, after nanoseconds: Int64) {
-        // Only the latest timer counts, because each attempt schedules the next.
-        guard let attempt = forwarder.newAttempt(number) else { return }
-        timers.schedule(after: nanoseconds) { [self] in
-            guard forwarder.pendingRequest(number)?.attempt == attempt else { return }
-            work.perform { attemptRequest(number) }
+        retries.add(number, at: timers.monotonic + nanoseconds)
+        scheduleRetries()
+    }
+
+    /// One timer serves all requests. With one each, a fleet without a leader would keep the loop from polling, and so from
+    /// electing one.
+    private func scheduleRetries(isBehind: Bool = false) {
+        guard !isRetryScheduled, retries.count > 0 else { return }
+        isRetryScheduled = true
+        timers.schedule(after: isBehind ? WorkSlice.pause : 25_000_000) { [self] in
+            let due = retries.take(upTo: timers.monotonic, maxCount: WorkSlice.count)
+            work.perform { for (number, _) in due { attemptRequest(number) } }
+            isRetryScheduled = false
+            scheduleRetries(isBehind: due.count == WorkSlice.count)
         }
     }
 
@@ -126,6 +137,7 @@ package final class Leases: ReplicaComponent {
         case .none: time = nil
         case .alive(let granted, let remaining): time = LeaseTime(grantedSeconds: granted, remainingSeconds: remaining)
         }
+        retries.remove(number)
         switch forwarder.handleResponse(number, time) {
         case .callback(let callback): work.add(callback)
         case .lookUpKeys(let query): lookUpKeys(of: query)
@@ -190,9 +202,20 @@ package final class Leases: ReplicaComponent {
     func maintain(at now: Int64) {
         guard raft.isEstablishedLeader else { return }
         startTimers(at: now)
+        // Leases expire in the order of their times, which only a complete heap has.
+        if lessor.fillHeap() { return maintainSoon() }
         if writesLeaseCheckpoints, let checkpoint = lessor.takeCheckpoint(at: now) { append(checkpoint) }
         guard lessor.hasExpired(at: now), !disk.isFull, !disk.isQuarantined else { return }
         if raft.isSingleVoter { expireLeases() } else { reads.afterReadIndex { [self] in expireLeases() } }
+    }
+
+    private func maintainSoon() {
+        guard !isSliceScheduled else { return }
+        isSliceScheduled = true
+        timers.schedule(after: WorkSlice.pause) { [self] in
+            isSliceScheduled = false
+            if !disk.isStopping { work.perform { maintain(at: timers.monotonic) } }
+        }
     }
 
     /// Proposes the expiry of overdue leases. Requires that a quorum has confirmed the leadership, or that this is the only
@@ -203,6 +226,7 @@ package final class Leases: ReplicaComponent {
             return
         }
         let due = lessor.takeExpired(at: timers.monotonic, maxCount: Self.maxExpiriesPerTick)
+        if due.count < Self.maxExpiriesPerTick, lessor.hasExpired(at: timers.monotonic) { maintainSoon() }
         metrics.counters.mvcc.leasesExpired += UInt64(due.count)
         // One entry per lease: its keys are deleted at one revision, and a lease with very many keys does not delay other
         // expiries.

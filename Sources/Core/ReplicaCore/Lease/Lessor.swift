@@ -2,6 +2,10 @@ import HeapModule
 import MVCC
 import Raft
 
+/// Returns the IDs of the leases at one moment, ordered by expiry time on the leader and by ID elsewhere. It sorts them, so it is
+/// called off the replica's loop.
+package typealias LeaseList = @Sendable () -> [Int64]
+
 /// The applied leases and, on the leader, their timers.
 ///
 /// The existence of a lease is replicated through the log, but only the leader knows when it expires. As in etcd, a new leader
@@ -15,9 +19,12 @@ struct Lessor {
     private(set) var applied: LeaseTable
     /// Nil unless this member leads and has applied the first entry of its term.
     private var leadership: Leadership?
+    /// Filled in slices after an election. Until then, `Leadership.timer` gives the missing ones.
     private var timers = LeaseMap<Timer>()
     /// One entry per lease, whose time may predate a renewal, plus stale entries of revoked leases.
-    private var expiryHeap = Heap<Expiry>()
+    private var expiryHeap = Heap<Due<Int64, Int64>>()
+    /// The leases that `expiryHeap` has yet to receive.
+    private var unqueued: FlattenSequence<[[(id: Int64, value: LeaseTable.Lease)]]>.Iterator?
     /// Leases that have no checkpoint at the end of the leader's log.
     private var withoutCheckpoint = LeaseMap<Void>()
     /// The index of the last revoke or expiry of each lease that is in the leader's log and not yet applied.
@@ -27,7 +34,28 @@ struct Lessor {
         let since: Int64
         /// The lease clock at `since`.
         let clock: Int64
+        let grace: Int64
         var nextCheckpoint: Int64
+        /// The time from which every lease has at least its full TTL.
+        var extendedAt: Int64?
+
+        /// The lease's present timer, given the one that is stored for it.
+        func timer(of lease: LeaseTable.Lease, stored: Timer?) -> Timer {
+            var timer = stored ?? firstTimer(of: lease)
+            if let extendedAt { timer.end = max(timer.end, Lessor.end(lease.seconds, from: extendedAt)) }
+            return timer
+        }
+
+        private func firstTimer(of lease: LeaseTable.Lease) -> Timer {
+            if lease.deadline == LeaseCheckpoint.reset {
+                let end = Lessor.end(lease.seconds, from: saturatingSum(since, grace))
+                return Timer(promisedEnd: end, end: end, heapTime: end)
+            }
+            let remaining = lease.deadline > clock ? lease.deadline &- clock : 0
+            let promisedEnd = saturatingSum(since, saturatingProduct(remaining, Lessor.millisecond))
+            let end = remaining > 0 ? saturatingSum(promisedEnd, grace) : promisedEnd
+            return Timer(promisedEnd: promisedEnd, end: end, heapTime: end)
+        }
 
         /// The lease clock at `time`, rounded down.
         func clock(at time: Int64) -> Int64 { saturatingSum(clock, max(0, time - since) / Lessor.millisecond) }
@@ -46,13 +74,6 @@ struct Lessor {
         var renewals = 0
     }
 
-    private struct Expiry: Comparable {
-        var at: Int64
-        var lease: Int64
-
-        static func < (left: Expiry, right: Expiry) -> Bool { (left.at, left.lease) < (right.at, right.lease) }
-    }
-
     private static let millisecond: Int64 = 1_000_000
     private static let second: Int64 = 1_000_000_000
     /// An expiry is proposed again after this interval if the lease still exists.
@@ -68,10 +89,21 @@ struct Lessor {
 
     var isLeading: Bool { leadership != nil }
 
-    /// The lease IDs, ordered by expiry time on the leader and by ID elsewhere.
-    var ids: [Int64] {
-        guard isLeading else { return applied.byID.elements.map(\.id) }
-        return timers.elements.map { Expiry(at: $0.value.end, lease: $0.id) }.sorted().map(\.lease)
+    var list: LeaseList {
+        { [applied, timers, leadership] in
+            applied.byID.elements.map { Due(at: leadership?.timer(of: $0.value, stored: timers[$0.id]).end ?? 0, id: $0.id) }
+                .sorted().map(\.id)
+        }
+    }
+
+    private func timer(of id: Int64) -> Timer? { applied[id].flatMap { leadership?.timer(of: $0, stored: timers[id]) } }
+
+    /// Stores the lease's timer, which must precede any change of its checkpoint by this leader.
+    private mutating func startTimer(of id: Int64) -> Timer? {
+        guard let timer = timer(of: id) else { return nil }
+        if timers[id] == nil, applied[id]?.deadline == LeaseCheckpoint.reset { withoutCheckpoint[id] = () }
+        timers[id] = timer
+        return timer
     }
 
     func contains(_ lease: Int64) -> Bool { applied[lease] != nil }
@@ -86,7 +118,7 @@ struct Lessor {
         guard isLeading else { return }
         let end = Self.end(ttl, from: now)
         timers[lease] = Timer(promisedEnd: end, end: end, heapTime: end)
-        expiryHeap.insert(Expiry(at: end, lease: lease))
+        expiryHeap.insert(Due(at: end, id: lease))
         withoutCheckpoint[lease] = ()
     }
 
@@ -101,10 +133,20 @@ struct Lessor {
     }
 
     private mutating func rebuildHeap() {
-        var expiries: [Expiry] = []
-        expiries.reserveCapacity(timers.count)
-        for (lease, timer) in timers.elements { expiries.append(Expiry(at: timer.heapTime, lease: lease)) }
-        expiryHeap = Heap(expiries)
+        (expiryHeap, unqueued) = (Heap(), applied.byID.elements.makeIterator())
+        _ = fillHeap()
+    }
+
+    /// Adds one `WorkSlice` of leases to a heap that is being rebuilt. Returns whether more may be left.
+    mutating func fillHeap() -> Bool {
+        for _ in 0..<WorkSlice.count {
+            guard let id = unqueued?.next()?.id else {
+                unqueued = nil
+                return false
+            }
+            if let timer = startTimer(of: id) { expiryHeap.insert(Due(at: timer.heapTime, id: id)) }
+        }
+        return true
     }
 
     mutating func checkpointed(_ change: LeaseCheckpoint) { applied.apply(change) }
@@ -129,37 +171,17 @@ struct Lessor {
     ///   changes cannot keep a lease with a checkpoint alive.
     mutating func startLeading(at now: Int64, grace: Int64) {
         guard !isLeading else { return }
-        let clock = applied.clock
-        leadership = Leadership(since: now, clock: clock, nextCheckpoint: now)
-        var notCheckpointed = LeaseMap<Void>()
-        timers = applied.byID.mapValues { id, lease in
-            if lease.deadline == LeaseCheckpoint.reset {
-                notCheckpointed[id] = ()
-                let end = Self.end(lease.seconds, from: saturatingSum(now, grace))
-                return Timer(promisedEnd: end, end: end, heapTime: end)
-            }
-            let remaining = lease.deadline > clock ? lease.deadline &- clock : 0
-            let promisedEnd = saturatingSum(now, saturatingProduct(remaining, Self.millisecond))
-            let end = remaining > 0 ? saturatingSum(promisedEnd, grace) : promisedEnd
-            return Timer(promisedEnd: promisedEnd, end: end, heapTime: end)
-        }
-        withoutCheckpoint = notCheckpointed
+        leadership = Leadership(since: now, clock: applied.clock, grace: grace, nextCheckpoint: now)
         rebuildHeap()
     }
 
     /// Gives every lease its full TTL again, after a period in which this leader rejected renewals.
-    mutating func extendAll(from now: Int64) {
-        timers = timers.mapValues { [applied] id, timer in
-            var timer = timer
-            timer.end = max(timer.end, Self.end(applied[id]?.seconds ?? 0, from: now))
-            return timer
-        }
-    }
+    mutating func extendAll(from now: Int64) { leadership?.extendedAt = now }
 
     mutating func stopLeading() {
         leadership = nil
         timers = LeaseMap()
-        expiryHeap = Heap()
+        (expiryHeap, unqueued) = (Heap(), nil)
         withoutCheckpoint = LeaseMap()
         pendingRevokes = [:]
     }
@@ -192,7 +214,7 @@ struct Lessor {
     ///
     /// - Returns: false if the lease has no timer here or its time is over.
     mutating func beginRenewal(_ lease: Int64, at now: Int64) -> Bool {
-        guard let ttl = applied[lease]?.seconds, var timer = timers[lease], timer.end > now else { return false }
+        guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease), timer.end > now else { return false }
         timer.end = max(timer.end, Self.end(ttl, from: now))
         timer.renewals += 1
         timers[lease] = timer
@@ -214,7 +236,7 @@ struct Lessor {
     /// - Parameter committed: The commit index if a quorum has confirmed the leadership since `beginRenewal`, otherwise nil.
     /// - Returns: The response for the client, or nil if the renewal must not be acknowledged.
     mutating func finishRenewal(_ lease: Int64, at now: Int64, committed: Index?) -> LeaseTime? {
-        guard let ttl = applied[lease]?.seconds, var timer = timers[lease] else { return nil }
+        guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease) else { return nil }
         defer { timers[lease] = timer }
         timer.renewals = max(0, timer.renewals - 1)
         guard let committed, timer.end > now, pendingRevokes[lease] == nil else { return nil }
@@ -227,7 +249,7 @@ struct Lessor {
 
     /// Nil if the lease has no timer here, or a revoke of it waits to be applied.
     func time(_ lease: Int64, at now: Int64) -> LeaseTime? {
-        guard let ttl = applied[lease]?.seconds, let timer = timers[lease], pendingRevokes[lease] == nil else { return nil }
+        guard let ttl = applied[lease]?.seconds, let timer = timer(of: lease), pendingRevokes[lease] == nil else { return nil }
         return LeaseTime(grantedSeconds: ttl, remainingSeconds: max(0, (timer.promisedEnd - now) / Self.second))
     }
 
@@ -255,13 +277,15 @@ struct Lessor {
     /// Leases with a pending revoke are skipped: after a revoke and a grant of the same ID, the expiry would end the new lease.
     mutating func takeExpired(at now: Int64, maxCount: Int) -> [Int64] {
         var due: [Int64] = []
-        while due.count < maxCount, let first = expiryHeap.min, first.at <= now {
+        // Any number of renewed leases may come first.
+        for _ in 0..<WorkSlice.count {
+            guard due.count < maxCount, let first = expiryHeap.min, first.at <= now else { break }
             _ = expiryHeap.popMin()
-            guard let timer = timers[first.lease], timer.heapTime == first.at else { continue }
-            if timer.end <= now, pendingRevokes[first.lease] == nil { due.append(first.lease) }
+            guard let timer = timer(of: first.id), timer.heapTime == first.at else { continue }
+            if timer.end <= now, pendingRevokes[first.id] == nil { due.append(first.id) }
             let heapTime = timer.end <= now ? now + Self.expiryRetryInterval : timer.end
-            timers[first.lease]?.heapTime = heapTime
-            expiryHeap.insert(Expiry(at: heapTime, lease: first.lease))
+            timers[first.id]?.heapTime = heapTime
+            expiryHeap.insert(Due(at: heapTime, id: first.id))
         }
         return due
     }

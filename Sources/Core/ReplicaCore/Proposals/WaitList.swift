@@ -39,11 +39,11 @@ struct WaitList<Waiter> {
         return deadlines.first.flatMap { waiters[$0.request] }
     }
 
-    /// Removes and returns the waiters whose deadline has passed.
+    /// Removes and returns the waiters whose deadline has passed, at most one `WorkSlice` of them.
     mutating func removeExpired(at now: Int64) -> [Waiter] {
         var expired: [Waiter] = []
         // Also drop completed requests, so that the queue does not grow with the traffic.
-        while let first = deadlines.first, first.time <= now || waiters[first.request] == nil {
+        while expired.count < WorkSlice.count, let first = deadlines.first, first.time <= now || waiters[first.request] == nil {
             if let waiter = waiters.removeValue(forKey: first.request) { expired.append(waiter) }
             deadlines.removeFirst()
         }

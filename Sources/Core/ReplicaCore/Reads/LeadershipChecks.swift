@@ -6,34 +6,26 @@ import Raft
 struct LeadershipChecks: Sendable {
     /// The index that each check needs committed, by number, until a quorum has acknowledged the round.
     private var unconfirmed: [UInt64: Index] = [:]
-    private var confirmed: [(number: UInt64, index: Index)] = []
+    private var confirmed = DueQueue<Index>()
 
     mutating func add(_ number: UInt64, committed index: Index) { unconfirmed[number] = index }
 
     /// Records a quorum acknowledgement. Numbers that belong to reads are ignored.
     mutating func confirm(_ number: UInt64) {
-        if let index = unconfirmed.removeValue(forKey: number) { confirmed.append((number, index)) }
+        if let index = unconfirmed.removeValue(forKey: number) { confirmed.add(number, at: index) }
     }
 
     /// The round has failed. Returns whether the number is that of a check.
     mutating func fail(_ number: UInt64) -> Bool { unconfirmed.removeValue(forKey: number) != nil }
 
     mutating func abandon(_ numbers: [UInt64]) {
-        for number in numbers { unconfirmed[number] = nil }
-        guard !confirmed.isEmpty else { return }
-        let abandoned = Set(numbers)
-        confirmed.removeAll { abandoned.contains($0.number) }
+        for number in numbers where unconfirmed.removeValue(forKey: number) == nil { confirmed.remove(number) }
     }
 
     /// Releases the confirmed checks whose index is committed, or fails them all if this member no longer leads.
     mutating func settle(committed: Index, isLeading: Bool, into effects: inout ReplicaEffects) {
-        guard !confirmed.isEmpty else { return }
-        if isLeading {
-            effects.readsReleased += confirmed.filter { $0.index <= committed }
-            confirmed.removeAll { $0.index <= committed }
-        } else {
-            effects.readsFailed += confirmed.map { $0.number }
-            confirmed = []
+        for (number, index) in confirmed.take(upTo: isLeading ? committed : Index(UInt64.max)) {
+            if isLeading { effects.readsReleased.append((number, index)) } else { effects.readsFailed.append(number) }
         }
     }
 }

@@ -1,16 +1,20 @@
+import Codec
 import V2Store
 
-/// The event loop's cache of the v2 tree: recently read files, and encoded directory listings. Bounded by bytes.
+/// The event loops' cache of the v2 tree: recently read files, and encoded directory listings. Bounded by bytes.
 ///
-/// The cache is consistent with the index of the last event that the loop has seen, because each event updates or invalidates the
+/// The cache is consistent with the index of the last event that the replica has seen, because each event updates or invalidates the
 /// affected entries before any read can see them.
-struct ReadCache {
+package struct ReadCache {
     /// The encoded responses to a non-recursive and a recursive listing.
     private struct Listings {
         var flat: (any EncodedBytes)?
         var deep: (any EncodedBytes)?
     }
 
+    var index: UInt64 = 0
+    /// The number of reads that `serve` has answered.
+    private(set) var hits: UInt64 = 0
     private var files: PathCache<TreeNode>
     private var listings: PathCache<Listings>
     /// While no listings are cached, an event need not invalidate its ancestors.
@@ -21,6 +25,13 @@ struct ReadCache {
     init(maxBytes: Int) {
         files = PathCache(maxBytes: maxBytes / 4 * 3)
         listings = PathCache(maxBytes: maxBytes / 4)
+    }
+
+    /// Returns nil if the cache is at another index.
+    package mutating func serve(_ path: TreePath, recursive: Bool, at index: UInt64) -> CachedRead? {
+        guard index == self.index, let cached = lookUp(path, recursive: recursive) else { return nil }
+        hits += 1
+        return cached
     }
 
     mutating func lookUp(_ path: TreePath, recursive: Bool) -> CachedRead? {
@@ -41,8 +52,20 @@ struct ReadCache {
         hasListings = true
     }
 
-    /// Updates the cache for one change of the tree.
-    mutating func apply(_ event: Event) {
+    mutating func apply(_ batch: AppliedBatch) {
+        index = batch.keysIndex
+        for position in batch.results.indices {
+            switch batch.results[position].outcome {
+            case .event(let event): apply(event)
+            case .expired(let events): for event in events { apply(event) }
+            case .nothing, .revisions, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess,
+                .denied:
+                break
+            }
+        }
+    }
+
+    private mutating func apply(_ event: Event) {
         guard event.action != .cluster else { return }
         if event.action.isRemoval {
             // Removing a directory removes its whole subtree. This is rare enough to clear the cache.

@@ -5,8 +5,7 @@ import Raft
 /// A read is retried if its leader is lost. It ends only when it is released or the caller abandons it.
 struct ReadIndexQueue: Sendable {
     private var unconfirmed: Set<UInt64> = []
-    /// Ordered by index.
-    private var confirmed: [(number: UInt64, index: Index)] = []
+    private var confirmed = DueQueue<Index>()
     private var failed: [UInt64] = []
     private let maxReads: Int
 
@@ -20,11 +19,7 @@ struct ReadIndexQueue: Sendable {
     }
 
     mutating func confirm(_ number: UInt64, index: Index) {
-        guard unconfirmed.remove(number) != nil else { return }
-        // The index is almost always the highest so far.
-        var slot = confirmed.count
-        while slot > 0, confirmed[slot - 1].index > index { slot -= 1 }
-        confirmed.insert((number, index), at: slot)
+        if unconfirmed.remove(number) != nil { confirmed.add(number, at: index) }
     }
 
     mutating func fail(_ number: UInt64) { if unconfirmed.contains(number) { failed.append(number) } }
@@ -36,13 +31,10 @@ struct ReadIndexQueue: Sendable {
     }
 
     mutating func abandon(_ numbers: [UInt64]) {
-        for number in numbers where unconfirmed.remove(number) == nil { confirmed.removeAll { $0.number == number } }
+        for number in numbers where unconfirmed.remove(number) == nil { confirmed.remove(number) }
     }
 
     mutating func release(applied: Index, into released: inout [(number: UInt64, index: Index)]) {
-        guard let first = confirmed.first, first.index <= applied else { return }
-        let count = confirmed.firstIndex { $0.index > applied } ?? confirmed.count
-        released += confirmed[..<count]
-        confirmed.removeFirst(count)
+        for read in confirmed.take(upTo: applied) { released.append(read) }
     }
 }

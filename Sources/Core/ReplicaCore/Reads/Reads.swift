@@ -50,14 +50,15 @@ package final class Reads: ReplicaComponent {
     private var waiters: WaitList<Waiter>
     private var runningV2: [UInt64: RunningV2Read] = [:]
     private var runningV3: [UInt64: RunningV3Read] = [:]
-    private var v2Cache: ReadCache
+    package let v2Cache: Guarded<ReadCache>
     private var lastNumber: UInt64 = 0
 
     init(_ context: ReplicaContext, _ state: AppliedState, _ pipeline: CommitPipeline) {
         self.context = context
         self.pipeline = pipeline
         keysIndex = state.keysIndex
-        v2Cache = ReadCache(maxBytes: context.configuration.v2CacheBytes)
+        v2Cache = Guarded(ReadCache(maxBytes: context.configuration.v2CacheBytes))
+        v2Cache.withValue { $0.index = state.keysIndex }
         maxPending = context.configuration.maxPendingReads
         waiters = WaitList(maxPending: maxPending)
     }
@@ -80,13 +81,11 @@ package final class Reads: ReplicaComponent {
     // MARK: v2
 
     package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
-        guard !disk.isQuarantined, let cached = v2Cache.lookUp(path, recursive: recursive) else { return nil }
-        metrics.countGetHit()
-        return cached
+        disk.isQuarantined ? nil : v2Cache.withValue { $0.serve(path, recursive: recursive, at: keysIndex) }
     }
 
     package func cacheListing(_ body: any EncodedBytes, path: TreePath, recursive: Bool) {
-        v2Cache.insert(body, path: path, recursive: recursive)
+        v2Cache.withValue { $0.insert(body, path: path, recursive: recursive) }
     }
 
     package func read(
@@ -117,7 +116,8 @@ package final class Reads: ReplicaComponent {
     }
 
     private func cachedFile(_ request: V2Read) -> ReadResult? {
-        guard case .file(let node) = v2Cache.lookUp(request.path, recursive: request.isRecursive) else { return nil }
+        let cached = v2Cache.withValue { $0.lookUp(request.path, recursive: request.isRecursive) }
+        guard case .file(let node) = cached else { return nil }
         metrics.countGetHit()
         return ReadResult(.found(.file(node)), index: keysIndex)
     }
@@ -144,7 +144,7 @@ package final class Reads: ReplicaComponent {
         metrics.count(result)
         guard let read = runningV2.removeValue(forKey: number) else { return }
         // A result from the scan thread can have another index than the cache, and the file may have changed in between.
-        if result.index == keysIndex, case .found(.file(let node)) = result.outcome { v2Cache.insert(node, at: read.path) }
+        if result.index == keysIndex, case .found(.file(let node)) = result.outcome { v2Cache.withValue { $0.insert(node, at: read.path) } }
         if let completion = read.completion { work.add(.read(Reply(completion, result, completed(read.timing)))) }
     }
 
@@ -294,22 +294,17 @@ package final class Reads: ReplicaComponent {
 
     func handleApplied(_ batch: AppliedBatch) {
         keysIndex = batch.keysIndex
-        for index in batch.results.indices {
-            switch batch.results[index].outcome {
-            case .event(let event): v2Cache.apply(event)
-            case .expired(let events): for event in events { v2Cache.apply(event) }
-            case .nothing, .revisions, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess,
-                .denied:
-                break
-            }
-        }
+        v2Cache.withValue { $0.apply(batch) }
     }
 
     /// Frees what the cache has evicted on another thread. That lowered the p99 of PUTs at 64 connections from 12 ms to 8.
-    func freeEvicted() { if let evicted = v2Cache.takeEvicted() { stateQueue.free(evicted) } }
+    func freeEvicted() { if let evicted = v2Cache.withValue({ $0.takeEvicted() }) { stateQueue.free(evicted) } }
 
     func handleInstalled(_ state: AppliedState) {
         keysIndex = state.keysIndex
-        v2Cache.removeAll()
+        v2Cache.withValue {
+            $0.removeAll()
+            $0.index = keysIndex
+        }
     }
 }

@@ -120,12 +120,17 @@ package final class Replica: ReplicaComponent {
     }
 
     /// Schedules the periodic work that needs no precise timing.
-    private func scheduleTick() {
+    private func scheduleTick(after delay: Int64 = 250_000_000) {
         guard !disk.isStopping else { return }
-        ticker = timers.schedule(after: 250_000_000) { [weak self] in
+        ticker = timers.schedule(after: delay) { [weak self] in
             guard let self else { return }
-            work.perform { self.tick(at: self.timers.monotonic) }
-            scheduleTick()
+            var isBehind = false
+            work.perform {
+                self.tick(at: self.timers.monotonic)
+                // More requests may have timed out than one tick fails. A few of a slice may have no callback.
+                isBehind = self.work.callbacks.count >= WorkSlice.count / 2
+            }
+            if isBehind { scheduleTick(after: WorkSlice.pause) } else { scheduleTick() }
         }
     }
 

@@ -48,14 +48,9 @@ package final class Statistics: ReplicaComponent {
         return status
     }
 
-    package var origin: ResponseOrigin {
-        ResponseOrigin(
-            clusterID: context.cluster.value, memberID: context.id.value, term: raft.term.value, commitIndex: raft.committed.value
-        )
-    }
-
     package var store: StoreStatistics {
         var result = metrics.store
+        result.gets.success += reads.v2Cache.withValue { $0.hits }
         result.watchers = UInt64(v2Watches.count)
         return result
     }

@@ -16,8 +16,9 @@ final class PrometheusHandler {
     weak var listener: Listener?
     var readiness: ReadinessHandler?
 
-    /// The scrapes that wait for the count in progress; nil if there is none.
-    private var awaitingCount: [Once]?
+    private let pages = SharedResult<ByteBuffer>()
+    /// The count in progress.
+    private var keyCount: EventLoopFuture<UInt64?>?
     var grpc: GRPCRouter?
     private var keyCountRequests: UInt64 = 0
     /// The metrics of all loops, for the page that is being written.
@@ -38,51 +39,31 @@ final class PrometheusHandler {
     private static let requestBounds = DurationMetrics(first: 500_000, bounds: RequestMetrics.bucketCount).bounds
 
     func respond(on exchange: HTTPExchange) {
-        guard let counter = shared.firstHandler else {
-            return countKeys(on: exchange.eventLoop) { [self] in respond(keys: $0, on: exchange) }
-        }
-        // One loop counts for all, so that only one count runs at a time.
-        let keys = exchange.eventLoop.makePromise(of: UInt64?.self)
-        keys.futureResult.assumeIsolated().whenSuccess { [self] in respond(keys: $0, on: exchange) }
-        counter.eventLoop.execute { counter.value.countKeys(on: counter.eventLoop) { keys.succeed($0) } }
+        let make: SharedResult<ByteBuffer>.Computation = { [self, loop = exchange.eventLoop] in makePage(on: loop, completion: $0) }
+        pages.get(on: replica, computedBy: make) { if exchange.isOpen { exchange.respond(.ok, .prometheus, body: $0) } }
     }
 
-    private func countKeys(on loop: any EventLoop, completion: @escaping (UInt64?) -> Void) {
-        guard let services else { return completion(nil) }
-        // Only the apply thread can count the keys. If it is busy, respond without that metric.
-        let once = NIOLoopBound(Once(completion), eventLoop: loop)
-        once.value.timer = loop.scheduleTask(in: Self.keyCountTimeout) { once.value.complete(nil) }
+    /// The future has nil if the count is slow, and the page then lacks that metric.
+    private func countKeys(on loop: any EventLoop) -> EventLoopFuture<UInt64?> {
+        guard let services else { return loop.makeSucceededFuture(nil) }
         // The first count of a large store reads its whole key index, and the scrapes meanwhile must not start further ones.
-        let isCounting = awaitingCount != nil
-        awaitingCount = (awaitingCount ?? []).filter(\.isPending) + [once.value]
-        if isCounting { return }
+        if let keyCount { return keyCount }
+        let count = loop.makePromise(of: UInt64?.self)
+        let timer = loop.scheduleTask(in: Self.keyCountTimeout) { count.succeed(nil) }
+        keyCount = count.futureResult
         var all = RangeRequest(KeyRange([], .open))
         all.isCountOnly = true
         keyCountRequests += 1
         services.context.kv.read(.range(all), isSerializable: true) { [self] result in
             let keys: UInt64? = if case .done(.range(let counted), _) = result { UInt64(counted.count) } else { nil }
-            for scrape in awaitingCount.take() ?? [] { scrape.complete(keys) }
-
+            keyCount = nil
+            timer.cancel()
+            count.succeed(keys)
         }
+        return count.futureResult
     }
 
     private static let keyCountTimeout = TimeAmount.milliseconds(250)
-
-    /// Calls its completion with the first result and ignores later ones.
-    private final class Once {
-        private var completion: ((UInt64?) -> Void)?
-        var timer: Scheduled<Void>?
-        var isPending: Bool { completion != nil }
-
-        init(_ completion: @escaping (UInt64?) -> Void) { self.completion = completion }
-
-        func complete(_ keys: UInt64?) {
-            let pending = completion
-            completion = nil
-            timer.take()?.cancel()
-            pending?(keys)
-        }
-    }
 
     var ownMetrics: LoopMetrics {
         var own = LoopMetrics(v2Requests: requests.byMethod, checks: readiness?.outcomes ?? [:])
@@ -105,19 +86,23 @@ final class PrometheusHandler {
         return own
     }
 
-    private func respond(keys: UInt64?, on exchange: HTTPExchange) {
-        shared.metrics(ofLoopsOtherThan: exchange.eventLoop).assumeIsolated().whenSuccess { [self] others in
+    private func makePage(on loop: any EventLoop, completion: @escaping (ByteBuffer) -> Void) {
+        // One loop counts for all, so that only one count runs at a time.
+        let count = shared.firstHandler.map { first in first.eventLoop.flatSubmit { first.value.countKeys(on: first.eventLoop) } }
+        let parts = (count?.hop(to: loop) ?? countKeys(on: loop)).flatMap { [shared] in
+            shared.metrics(ofLoopsOtherThan: loop).and(value: $0)
+        }
+        parts.assumeIsolated().whenSuccess { [self] others, keys in
             let write = { [self] in
-                guard exchange.isOpen else { return }
                 totals = ownMetrics
                 totals.add(others)
-                writePage(keys: keys, on: exchange)
+                completion(writePage(keys: keys))
             }
             if let replica { replica.refreshStatistics(completion: write) } else { write() }
         }
     }
 
-    private func writePage(keys: UInt64?, on exchange: HTTPExchange) {
+    private func writePage(keys: UInt64?) -> ByteBuffer {
         var page = ByteBuffer()
         writeServer(into: &page)
         writeDisk(into: &page)
@@ -131,7 +116,7 @@ final class PrometheusHandler {
         if let status = (replica as? any InspectionBackend)?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
         configuration.loopTurns.write(into: &page)
         writeProcess(into: &page)
-        exchange.respond(.ok, .prometheus, body: page)
+        return page
     }
 
     private func writeServer(into page: inout ByteBuffer) {

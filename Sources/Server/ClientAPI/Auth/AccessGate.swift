@@ -29,7 +29,10 @@ final class AccessGate {
         check(caller, rule) { [self] rejection in
             guard rejection == nil, rule.isLinearizable else { return then(rejection) }
             caller.catchUp(replica, withdrawingFrom: replica) { [self] reason in
-                if let reason { then(.unavailable(reason)) } else { check(caller, rule, then: then) }
+                if let reason { return then(.unavailable(reason)) }
+                // One ReadIndex round releases any number of these requests, and each may list all users.
+                let resume = caller.unlessCancelled { (_: Void) in self.check(caller, rule, then: then) }
+                replica.scheduleBulkWork { resume(()) }
             }
         }
     }

@@ -88,6 +88,9 @@ package protocol V2Backend: AnyObject {
     /// Brings `storeStatistics`, `counters`, `peers`, `followers` and `appendCounts` up to date for the completion handler.
     func refreshStatistics(completion: @escaping () -> Void)
 
+    /// Runs `body` behind the responses to other requests, in time slices. For work that grows with the member's state.
+    func scheduleBulkWork(_ body: @escaping () -> Void)
+
     var storeStatistics: StoreStatistics { get }
     var counters: ReplicaCounters { get }
     /// The other members, ordered by id.
@@ -102,11 +105,6 @@ package protocol V2Backend: AnyObject {
 }
 
 extension V2Backend {
-    package var isQuarantined: Bool { false }
-    package var quarantinedMembers: [UInt64] { [] }
-    package func takeTiming() -> RequestTiming? { nil }
-    package func refreshStatistics(completion: @escaping () -> Void) { completion() }
-
     @discardableResult
     package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken
     {

@@ -1,4 +1,5 @@
 import Background
+import DequeModule
 import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
@@ -11,8 +12,10 @@ import Storage
 /// loop polls only when it has no task left, so producers that keep it busy would keep it from reading the peers' messages.
 final class LoopQueue<Batch: Sendable>: Sendable {
     private struct State {
-        var batches: [Batch] = []
+        var batches = Deque<(batch: Batch, weight: Int)>()
         var weight = 0
+        /// Whether the pipe holds a byte or the loop is handling one.
+        var isAwake = false
     }
 
     private let state = NIOLockedValueBox(State())
@@ -20,7 +23,7 @@ final class LoopQueue<Batch: Sendable>: Sendable {
     private let drained = Condition()
     private let maxWeight: Int
     private let loop: any EventLoop
-    /// Both ends stay open for the life of the process.
+    /// The loop closes the end that it reads.
     private let wakeUps: (read: CInt, write: CInt)
 
     /// - Parameter maxWeight: While this much is queued, `post` blocks.
@@ -35,9 +38,19 @@ final class LoopQueue<Batch: Sendable>: Sendable {
         wakeUps = (ends[0], ends[1])
     }
 
-    /// Calls `onWakeUp` whenever there may be batches to take. Called once, on the loop.
-    func start(onWakeUp: @escaping () -> Void) {
-        let reader = NIOLoopBound(WakeUpReader(onWakeUp), eventLoop: loop)
+    deinit { close(wakeUps.write) }
+
+    /// Calls `onWakeUp` once in each turn of the loop while batches are queued, or while it returns true because it has work left.
+    /// Called once, on the loop.
+    func start(onWakeUp: @escaping () -> Bool) {
+        let handler = WakeUpReader { [weak self] in
+            let hasWork = onWakeUp()
+            self?.update { state in
+                state.isAwake = false
+                return hasWork || !state.batches.isEmpty
+            }
+        }
+        let reader = NIOLoopBound(handler, eventLoop: loop)
         NIOPipeBootstrap(group: loop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(reader.value) }
@@ -47,31 +60,49 @@ final class LoopQueue<Batch: Sendable>: Sendable {
     }
 
     func post(_ batch: Batch, weight: Int = 0) {
-        while true {
-            let wasEmpty = state.withLockedValue { state -> Bool? in
-                guard state.weight < maxWeight else { return nil }
-                state.batches.append(batch)
-                state.weight += weight
-                return state.batches.count == 1
-            }
-            guard let wasEmpty else {
-                drained.wait { state.withLockedValue { $0.weight < maxWeight } }
-                continue
-            }
-            var byte: UInt8 = 0
-            if wasEmpty { while write(wakeUps.write, &byte, 1) < 0, errno == EINTR {} }
-            return
+        if isFull { drained.wait { !isFull } }
+        update { state in
+            state.batches.append((batch, weight))
+            state.weight += weight
+            return true
         }
     }
 
-    func takeAll() -> [Batch] {
-        let taken = state.withLockedValue { state in
-            defer { state = State() }
-            return state
+    func wake() { update { _ in true } }
+
+    func take() -> Batch? {
+        let (batch, hasDrained) = state.withLockedValue { state -> (Batch?, Bool) in
+            guard let (batch, weight) = state.batches.popFirst() else { return (nil, false) }
+            state.weight -= weight
+            return (batch, state.weight < maxWeight && state.weight + weight >= maxWeight)
         }
-        if taken.weight >= maxWeight { drained.notifyAll() }
-        return taken.batches
+        if hasDrained { drained.notifyAll() }
+        return batch
     }
+
+    private var isFull: Bool { maxWeight < .max && state.withLockedValue { $0.weight >= maxWeight } }
+
+    /// - Parameter change: Returns whether the loop must wake up.
+    private func update(_ change: (inout State) -> Bool) {
+        let mustWake = state.withLockedValue { state in
+            guard change(&state), !state.isAwake else { return false }
+            state.isAwake = true
+            return true
+        }
+        var byte: UInt8 = 0
+        if mustWake { while write(wakeUps.write, &byte, 1) < 0, errno == EINTR {} }
+    }
+}
+
+/// The time for which a loop works on one queue before it polls its sockets again.
+struct TimeSlice {
+    static let standard = TimeAmount.milliseconds(2)
+
+    private let end: NIODeadline
+
+    init(_ length: TimeAmount = standard) { end = .now() + length }
+
+    var isOver: Bool { .now() >= end }
 }
 
 private final class WakeUpReader: ChannelInboundHandler {

@@ -1,5 +1,6 @@
 import MVCC
 import NIOCore
+import ReplicaCore
 import V2Store
 
 /// A connection loop's access to the replica. It is the only object that both sides hold; see
@@ -11,18 +12,20 @@ package struct ReplicaLink: Sendable {
     let commands: LoopQueue<CommandBatch>
     let replies: LoopQueue<ReplyBatch>
     let view: PublishedView
-    let tokens: LockedTokens
+    /// Each use of a token, on any loop, resets its idle timeout.
+    let tokens: Guarded<SimpleTokenStore>
+    let v2Cache: Guarded<ReadCache>
     let threads: ReplicaThreads?
     let storeLimit: StoreLimit
 }
 
-/// One connection loop's requests to the replica in one tick.
+/// A few of one connection loop's requests, which the replica runs in one piece.
 struct CommandBatch: Sendable {
     /// Runs on the replica's loop. It can capture nothing that belongs to the connection loop.
     typealias Command = @Sendable (LinkEnd) -> Void
 
     let link: Int
-    let commands: [Command]
+    let commands: ArraySlice<Command>
 }
 
 /// The replica's replies to one connection loop in one tick, in order.

@@ -1,6 +1,9 @@
+import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore
 import Storage
+
+extension NIOLock: HostLock {}
 
 /// The replica's side of all connection loops: runs their commands, publishes the view and sends the replies. Confined to the
 /// replica's loop, which never waits for a connection loop.
@@ -10,7 +13,6 @@ final class ReplicaLinks {
     unowned let service: ReplicaService
     private let commands: LoopQueue<CommandBatch>
     private let published: PublishedView
-    private let tokens: LockedTokens
     private var view: ReplicaView
     private var ends: [LinkEnd] = []
     private var isFlushScheduled = false
@@ -25,15 +27,19 @@ final class ReplicaLinks {
         commands = try LoopQueue(to: service.loop, maxWeight: Self.maxQueuedWeight)
         view = ReplicaView(of: service, number: 0)
         published = PublishedView(view)
-        tokens = LockedTokens(service.replica.accounts.tokens.withTokens { $0 })
-        service.replica.accounts.tokens = tokens
+        service.replica.accounts.tokens.share(under: NIOLock())
+        service.replica.reads.v2Cache.share(under: NIOLock())
         service.replica.observeUpdates { [weak self] in self?.handleUpdate() }
-        commands.start { [weak self] in self?.runCommands() }
+        commands.start { [weak self] in
+            self?.runCommands()
+            return false
+        }
     }
 
     func add(_ loop: any EventLoop) throws(StorageError) -> ReplicaLink {
         let link = ReplicaLink(
-            number: ends.count, loop: loop, commands: commands, replies: try LoopQueue(to: loop), view: published, tokens: tokens,
+            number: ends.count, loop: loop, commands: commands, replies: try LoopQueue(to: loop), view: published, 
+            tokens: service.replica.accounts.tokens, v2Cache: service.replica.reads.v2Cache,
             threads: service.queues.threads, storeLimit: service.files.storeLimit)
         ends.append(LinkEnd(self, replies: link.replies))
         return link
@@ -46,7 +52,8 @@ final class ReplicaLinks {
     }
 
     private func runCommands() {
-        for batch in commands.takeAll() {
+        let slice = TimeSlice()
+        while !slice.isOver, let batch = commands.take() {
             let end = ends[batch.link]
             for command in batch.commands { command(end) }
         }

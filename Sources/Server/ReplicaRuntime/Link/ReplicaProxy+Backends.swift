@@ -41,7 +41,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     package func user(ofToken digest: [UInt8]) -> AuthName? {
         let (view, now) = (view, WallClock.monotonic)
-        return link.tokens.withTokens { $0.user(digest, view.authStore.v3, version: view.authVersion, at: now) }
+        return link.tokens.withValue { $0.user(digest, view.authStore.v3, version: view.authVersion, at: now) }
     }
 
     // MARK: Statistics
@@ -84,8 +84,11 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         call(completion) { $0.replica.reads.waitForReadIndex(completion: $1) }
     }
 
-    /// The v2 cache stays on the replica's loop, where events invalidate it, and `read` looks there.
-    package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? { nil }
+    /// A cache that is ahead of the view may hold data that the view's users must not authorise. `read` then looks again.
+    package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
+        if view.isQuarantined { return nil }
+        return link.v2Cache.withValue { $0.serve(path, recursive: recursive, at: view.status.keysIndex) }
+    }
 
     @discardableResult
     package func read(
@@ -159,7 +162,9 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     // MARK: Leases, users and the cluster
 
-    package func listLeases(completion: @escaping ([Int64]) -> Void) { ask(completion) { $1($0.replica.leases.ids) } }
+    package func listLeases(completion: @escaping ([Int64]) -> Void) {
+        ask({ (list: LeaseList) in completion(list()) }) { end, done in done(end.replica.leases.list) }
+    }
 
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         ask(completion) { $0.replica.leases.keepAlive(lease: lease, completion: $1) }

@@ -1,4 +1,5 @@
 import Auth
+import DequeModule
 import NIOCore
 import ReplicaCore
 
@@ -24,9 +25,16 @@ package final class ReplicaProxy {
     private var completions: [UInt64: AnyObject] = [:]
     private var lastNumber: UInt64 = 0
     private var isViewInUse = false
+    /// The rest of a batch of replies. Returns whether it has finished within the slice.
+    private var delivery: ((TimeSlice) -> Bool)?
+    private var bulkWork = Deque<() -> Void>()
+    /// The end of the last slice, if that left work.
+    private var yieldTime: NIODeadline?
 
-    /// Counts a batch as this many commands more, so that few batches of large requests can be queued.
+    /// Counts a tick as this many commands more, so that few ticks with large requests can be queued.
     private static let batchWeight = 64
+    private static let maxBatchCount = 16
+    private static let maxSlice = TimeAmount.milliseconds(50)
 
     private final class Completion<Value> {
         let run: (Value) -> Void
@@ -38,7 +46,7 @@ package final class ReplicaProxy {
     package init(_ link: ReplicaLink) {
         self.link = link
         view = link.view.latest
-        link.replies.start { [self] in deliverReplies() }
+        link.replies.start { [self] in runSlice() }
         // For periodic work on an idle loop, such as the automatic compaction.
         let proxy = NIOLoopBound(self, eventLoop: link.loop)
         link.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in proxy.value.withLatestView {} }
@@ -65,14 +73,35 @@ package final class ReplicaProxy {
         onAuthChange?()
     }
 
-    /// Handles the replies that the replica has posted so far.
-    package func deliverReplies() {
-        let batches = link.replies.takeAll()
-        // After taking them, so that the view is at least as new as each.
-        withLatestView { for batch in batches { deliver(batch) } }
+    package func scheduleBulkWork(_ body: @escaping () -> Void) {
+        bulkWork.append(body)
+        link.replies.wake()
     }
 
-    private func deliver(_ batch: ReplyBatch) {
+    /// Returns whether work is left.
+    private func runSlice() -> Bool {
+        // A backlog gets as much time as the sockets have just had, or a burst of handshakes would starve the responses.
+        let length = yieldTime.map { min(max(.now() - $0, TimeSlice.standard), Self.maxSlice) } ?? TimeSlice.standard
+        let isDone = deliverReplies(within: TimeSlice(length))
+        let slice = TimeSlice()
+        while !slice.isOver, let body = bulkWork.popFirst() { withLatestView(body) }
+        yieldTime = isDone ? nil : .now()
+        return !isDone || !bulkWork.isEmpty
+    }
+
+    /// Handles the last replies of a replica that has stopped.
+    package func deliverReplies() { while !deliverReplies(within: TimeSlice()) {} }
+
+    private func deliverReplies(within slice: TimeSlice) -> Bool {
+        while let next = delivery.take() ?? link.replies.take().map(makeDelivery) {
+            // After taking the batch, so that the view is at least as new.
+            withLatestView { if !next(slice) { delivery = next } }
+            if delivery != nil { return false }
+        }
+        return true
+    }
+
+    private func makeDelivery(of batch: ReplyBatch) -> (TimeSlice) -> Bool {
         let v2Events = batch.v2Events.map { SharedEvent($0) }
         let v3Events = batch.v3Events.map { SharedMVCCEvent($0) }
         var last: (positions: Range<Int>, events: [SharedMVCCEvent]) = (0..<0, [])
@@ -80,7 +109,7 @@ package final class ReplicaProxy {
             if positions != last.positions { last = (positions, batch.v3Positions[positions].map { v3Events[$0] }) }
             return last.events
         }
-        for reply in batch.replies {
+        func deliver(_ reply: ReplyBatch.Reply) {
             switch reply {
             case .call(let body): body(self)
             case .v2Event(let watch, let event, let isTwice): watches.push(v2Events[event], to: watch, twice: isTwice)
@@ -91,7 +120,11 @@ package final class ReplicaProxy {
             case .v3Flush(let stream): watches.streams[stream]?.sink.flush()
             }
         }
-        withExtendedLifetime(batch.receipts) {}
+        var rest = batch.replies.indices
+        return { slice in
+            while !slice.isOver, let next = rest.popFirst() { deliver(batch.replies[next]) }
+            return withExtendedLifetime(batch.receipts) { rest.isEmpty }
+        }
     }
 
     // MARK: Calls
@@ -106,9 +139,11 @@ package final class ReplicaProxy {
         commands.append(command)
         guard commands.count == 1 else { return }
         link.loop.assumeIsolated().execute { [self] in
-            let batch = CommandBatch(link: link.number, commands: commands)
+            for start in stride(from: 0, to: commands.count, by: Self.maxBatchCount) {
+                let batch = CommandBatch(link: link.number, commands: commands[start...].prefix(Self.maxBatchCount))
+                link.commands.post(batch, weight: batch.commands.count + (start == 0 ? Self.batchWeight : 0))
+            }
             commands = []
-            link.commands.post(batch, weight: batch.commands.count + Self.batchWeight)
         }
     }
 

@@ -71,12 +71,3 @@ struct ReplicaStatistics: Sendable {
     var appendCounts: (received: UInt64, sent: UInt64) = (0, 0)
     var archiver = ArchiverStatus()
 }
-
-/// The simple tokens under a lock: each use, on any loop, resets a token's idle timeout.
-final class LockedTokens: SimpleTokenHolder, Sendable {
-    private let tokens: NIOLockedValueBox<SimpleTokenStore>
-
-    init(_ tokens: SimpleTokenStore) { self.tokens = NIOLockedValueBox(tokens) }
-
-    func withTokens<Value: Sendable>(_ body: (inout SimpleTokenStore) -> Value) -> Value { tokens.withLockedValue { body(&$0) } }
-}

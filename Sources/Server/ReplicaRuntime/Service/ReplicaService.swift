@@ -57,13 +57,13 @@ package final class ReplicaService: @unchecked Sendable {
         let peerIdentity = PeerIdentity(
             cluster: identity.cluster, member: identity.member, serverVersion: configuration.serverVersion,
             minimumVersion: configuration.minimumClusterVersion)
+        let mailbox = try LoopMailbox(loop: loop) { [weak service] in
+            service?.onLoop.receive($0)
+        } forward: { [weak service] in
+            service?.links?.forward($0)
+        }
         loop.execute { [service] in
             onStart(service)
-            let mailbox = LoopMailbox(loop: loop) { [weak service] in
-                service?.onLoop.receive($0)
-            } forward: { [weak service] in
-                service?.links?.forward($0)
-            }
             service.files.onSuspicion = { [weak service] in service?.suspect(because: $0) }
             opened.archiveWorker?.onCorruption { [weak service] error in
                 loop.execute { [service] in service?.files.handle(error) }

@@ -3,6 +3,7 @@ import Codec
 import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore
+import Storage
 
 extension LoopMessage {
     /// The approximate cost of handling the message, in key changes.
@@ -32,42 +33,16 @@ final class LoopMailbox: Sendable {
         }
 
         deinit {
-            mailbox.state.withLockedValue { [bytes] in $0.forwardedBytes -= bytes }
+            mailbox.bytes.withLockedValue { [bytes] in $0 -= bytes }
             mailbox.drained.notifyAll()
         }
     }
 
-    private struct State {
-        var messages: [LoopMessage] = []
-        /// The total of the sizes passed to `post`. Reset when the queue is empty.
-        var bytes = 0
-        /// The total of the receipts that exist.
-        var forwardedBytes = 0
-        /// Whether a delivery task is scheduled or running, so that a producer need not wake the loop.
-        var isLoopAwake = false
-
-        /// Removes the messages for one event-loop tick; at least one.
-        mutating func takeBatch() -> [LoopMessage] {
-            var budget = LoopMailbox.maxWeightPerTick
-            let rest = messages.firstIndex { message in
-                budget -= message.weight
-                return budget < 0
-            }
-            var batch: [LoopMessage] = []
-            guard let rest else {
-                swap(&batch, &messages)
-                return batch
-            }
-            batch = Array(messages[..<max(1, rest)])
-            messages.removeFirst(batch.count)
-            return batch
-        }
-    }
-
-    private let state = NIOLockedValueBox(State())
+    private let queue: LoopQueue<(messages: ArraySlice<LoopMessage>, bytes: Int)>
+    /// The sizes of the queued messages and of the receipts that exist.
+    private let bytes = NIOLockedValueBox(0)
     /// Notified when `queuedBytes` falls.
     private let drained = Condition()
-    private let loop: any EventLoop
     private let deliver: @Sendable ([LoopMessage]) -> Void
     private let forward: @Sendable (Receipt) -> Void
 
@@ -75,13 +50,19 @@ final class LoopMailbox: Sendable {
     init(
         loop: any EventLoop, deliver: @escaping @Sendable ([LoopMessage]) -> Void,
         forward: @escaping @Sendable (Receipt) -> Void = { _ in }
-    ) {
+    ) throws(StorageError) {
         self.forward = forward
-        self.loop = loop
         self.deliver = deliver
+        queue = try LoopQueue(to: loop)
+        loop.execute { [self] in
+            queue.start { [weak self] in
+                self?.deliverSlice()
+                return false
+            }
+        }
     }
 
-    var queuedBytes: Int { state.withLockedValue { $0.bytes + $0.forwardedBytes } }
+    var queuedBytes: Int { bytes.withLockedValue { $0 } }
 
     /// Posts large results, blocking while too many bytes of them are queued.
     func postWithBackpressure(_ messages: [LoopMessage], bytes: Int) {
@@ -93,28 +74,27 @@ final class LoopMailbox: Sendable {
 
     func post(_ messages: [LoopMessage], bytes: Int = 0) {
         guard !messages.isEmpty else { return }
-        let isAsleep = state.withLockedValue { state in
-            state.messages.append(contentsOf: messages)
-            state.bytes += bytes
-            defer { state.isLoopAwake = true }
-            return !state.isLoopAwake
+        if bytes > 0 { self.bytes.withLockedValue { $0 += bytes } }
+        var (start, weight) = (0, 0)
+        for (end, message) in zip(1..., messages) {
+            weight += message.weight
+            guard weight >= Self.maxWeightPerTick || end == messages.count else { continue }
+            queue.post((messages[start..<end], end == messages.count ? bytes : 0))
+            (start, weight) = (end, 0)
         }
-        if isAsleep { loop.execute { self.deliverBatch() } }
     }
 
-    private func deliverBatch() {
-        deliver(state.withLockedValue { $0.takeBatch() })
-        let (hasMore, releasedBytes) = state.withLockedValue { state -> (Bool, Int) in
-            state.isLoopAwake = !state.messages.isEmpty
-            if state.isLoopAwake { return (true, 0) }
-            state.forwardedBytes += state.bytes
-            defer { state.bytes = 0 }
-            return (false, state.bytes)
+    private func deliverSlice() {
+        var (messages, bytes, weight): ([LoopMessage], Int, Int) = ([], 0, 0)
+        while weight < Self.maxWeightPerTick, let batch = queue.take() {
+            messages += batch.messages
+            bytes += batch.bytes
+            for message in batch.messages { weight += message.weight }
         }
-        if releasedBytes > 0 { forward(Receipt(self, bytes: releasedBytes)) }
-        if hasMore { loop.execute { self.deliverBatch() } }
+        deliver(messages)
+        if bytes > 0 { forward(Receipt(self, bytes: bytes)) }
     }
 
     /// Takes a few milliseconds.
-    fileprivate static let maxWeightPerTick = 2000
+    private static let maxWeightPerTick = 500
 }

@@ -7,7 +7,10 @@ import ReplicaCore
 
 /// `etcdserverpb.Lease`, except for keep-alives, which `KeepAliveCall` serves.
 final class LeaseService {
+    private typealias Listing = (leases: [Int64], response: ByteBuffer)
+
     private let context: ServiceContext
+    private let listings = SharedResult<Listing>()
 
     /// etcd's maximum TTL, in seconds.
     static let maxTTL: Int64 = 9_000_000_000
@@ -81,20 +84,24 @@ final class LeaseService {
         // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
         let token = context.kv.waitForReadIndex { [self] failure in
             if let failure { return completion(.failure(V3Error(failure))) }
-            context.kv.listLeases { [self] in respond(listing: $0, caller, completion) }
+            let respond = caller.unlessCancelled { [context] (listing: Listing) in
+                context.leaseAuthorizer.check(caller, may: .read, leases: listing.leases[...]) { error in
+                    completion(error.map { .failure($0) } ?? .success(listing.response))
+                }
+            }
+            listings.get(on: context.replica, computedBy: makeListing, completion: respond)
         }
         context.withdraw(token, onCancelOf: caller)
     }
 
-    private func respond(listing leases: [Int64], _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        context.leaseAuthorizer.check(caller, may: .read, leases: leases[...]) { [context] error in
-            if let error { return completion(.failure(error)) }
+    private func makeListing(completion: @escaping (Listing) -> Void) {
+        context.kv.listLeases { [context] leases in
             var buffer = ByteBuffer(header: context.header)
             for lease in leases {
                 buffer.writeMessageHead(2, bytes: ProtobufSize.field(lease))
                 buffer.writeField(1, lease)
             }
-            completion(.success(buffer))
+            completion((leases, buffer))
         }
     }
 }
