@@ -22,7 +22,7 @@ extension ReplicaService {
     func withdraw(_ token: RequestToken) { onLoop.withdraw(token) }
     @discardableResult
     func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
+        _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)? = nil,
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken { onLoop.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: completion) }
     @discardableResult

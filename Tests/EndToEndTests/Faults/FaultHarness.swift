@@ -214,9 +214,9 @@ final class FaultHarness: @unchecked Sendable {
 }
 
 extension LocalCluster.Member {
-    /// Peak resident bytes since `resetMemoryPeak`; 0 if the member is not running.
-    var memoryPeak: Int { (try? child?.bytes(of: .peak)) ?? 0 }
-    var residentBytes: Int { (try? child?.bytes(of: .resident)) ?? 0 }
+    /// Peak resident bytes since `resetMemoryPeak`; 0 if the member is not running, or runs under ThreadSanitizer.
+    var memoryPeak: Int { Program.isSanitized ? 0 : (try? child?.bytes(of: .peak)) ?? 0 }
+    var residentBytes: Int { Program.isSanitized ? 0 : (try? child?.bytes(of: .resident)) ?? 0 }
 
     func resetMemoryPeak() {
         guard let pid = child?.pid, isRunning else { return }

@@ -342,6 +342,7 @@ struct EncryptionTests {
 
     @Test("A thousand unfinished handshakes use little memory and do not block other clients")
     func unfinishedHandshakesUseBoundedMemory() throws {
+        try Program.skipUnlessMemoryIsMeasurable()
         let member = try member(requiresCertificate: false)
         try member.start()
         func resident() throws -> Int {

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Connections are assigned to the loops in turn, so four consecutive ones reach all of them.
@@ -124,6 +125,37 @@ struct IOThreadsTests {
         #expect(values[#"grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#] == 4)
         #expect(values["etcd_mvcc_put_total"] == 4 && values["etclite_client_connections"] == 5)
         withExtendedLifetime(clients) {}
+    }
+
+    @Test func eachLoopReportsItsLongestTurn() throws {
+        let server = try start()
+        let names = ["replica"] + (0..<4).map { "connection-\($0)" }
+        let hasAll = try eventually(within: 10) {
+            let values = try MetricsPage(port: server.port).values
+            return names.allSatisfy { values[#"etclite_loop_longest_turn_seconds{loop="\#($0)"}"#] ?? 0 > 0 }
+        }
+        #expect(hasAll)
+    }
+
+    @Test func scrapesThatArriveTogetherShareTheirPages() throws {
+        let server = try start()
+        let clients = try (0..<100).map { _ in try RawClient(port: Int(server.port), seconds: 60) }
+        for client in clients {
+            client.send("HEAD /version HTTP/1.1\r\nHost: x\r\n\r\n")
+            _ = try client.receiveResponse(isHead: true)
+        }
+        server.child.send(SIGSTOP)
+        for client in clients { client.send("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n") }
+        server.child.send(SIGCONT)
+        // A page has the CPU time of the process. Each loop writes one for its first request, and one for the others.
+        let pages = try clients.map { client in
+            let head = try client.receive(through: "\r\n\r\n")
+            try #require(head.hasPrefix("HTTP/1.1 200"))
+            let length = head.firstMatch(of: /Content-Length: (\d+)/).flatMap { Int($0.1) }
+            return String(decoding: try client.receive(try #require(length)), as: UTF8.self)
+        }
+        let distinct = Set(pages).count
+        #expect(distinct <= 12)
     }
 
     @Test func connectionLimitCoversAllLoops() throws {

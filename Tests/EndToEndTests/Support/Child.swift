@@ -22,8 +22,9 @@ final class Child: Sendable {
     private let output: String
     private let cachedTermination = Mutex<Termination?>(nil)
 
-    /// Returns the statistic in bytes. Throws if the process has exited.
+    /// Returns the statistic in bytes. Throws if the process has exited, and skips the test under ThreadSanitizer.
     func bytes(of memory: Memory) throws -> Int {
+        try Program.skipUnlessMemoryIsMeasurable()
         let text = try String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
         guard let line = text.split(separator: "\n").first(where: { $0.hasPrefix(memory.rawValue + ":") }),
             let match = line.firstMatch(of: /(\d+) kB/),
@@ -153,6 +154,13 @@ enum Program {
     /// Runs the stock `sqlite3` shell, without etclite's VFS.
     static func sqlite3(_ file: String, _ sql: String, mode: String = "-list") throws -> Run {
         try Run("sqlite3", ["-batch", mode, file, sql])
+    }
+
+    /// Whether the programs are built with ThreadSanitizer, whose shadow memory counts as theirs.
+    static let isSanitized = ProcessInfo.processInfo.environment["ETCLITE_TEST_SANITIZED"] != nil
+
+    static func skipUnlessMemoryIsMeasurable() throws {
+        if isSanitized { try Test.cancel("measures memory, which ThreadSanitizer multiplies") }
     }
 
     static func skipUnlessInstalled(_ names: String...) throws {

@@ -49,6 +49,13 @@ final class LocalCluster {
                     "--listen-peer-urls", "http://127.0.0.1:\(listenPeerPort)", "--initial-advertise-peer-urls", peerURL,
                     "--initial-cluster", initialCluster.joined(separator: ","),
                 ] + flags
+            // A cluster covers both the host's default and several connection loops.
+            var environment = environment
+            if initialCluster.dropFirst().first?.hasPrefix(name + "=") == true,
+                !flags.contains(where: { $0.hasPrefix("--io-threads") })
+            {
+                environment["ETCD_IO_THREADS"] = "2"
+            }
             child = try Child(command[0], Array(command.dropFirst()), environment: environment, output: logPath)
         }
 

@@ -211,3 +211,11 @@ tests:
       - expr: count by (job) (ALERTS{alertname="EtcliteNoBaseSnapshot",alertstate="firing"})
         eval_time: 90m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_loop_longest_turn_seconds{job="bad",loop="replica"}', values: 0.3x20}
+      - {series: 'etclite_loop_longest_turn_seconds{job="good",loop="replica"}', values: 0.01x20}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteReplicaLoopBlocked",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

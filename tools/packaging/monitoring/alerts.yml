@@ -20,6 +20,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The leader changes often. Check the latency of the disks and of the network.
+      - alert: EtcliteReplicaLoopBlocked
+        expr: etclite_loop_longest_turn_seconds{loop="replica"} > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The thread that runs Raft repeatedly delays heartbeats. Look for unusual requests with etclitectl top.
       - alert: EtclitePeerDisconnected
         expr: min by (job, instance) (etcd_network_active_peers) == 0
         for: 5m

@@ -144,7 +144,9 @@ package final class Reads: ReplicaComponent {
         metrics.count(result)
         guard let read = runningV2.removeValue(forKey: number) else { return }
         // A result from the scan thread can have another index than the cache, and the file may have changed in between.
-        if result.index == keysIndex, case .found(.file(let node)) = result.outcome { v2Cache.withValue { $0.insert(node, at: read.path) } }
+        if result.index == keysIndex, case .found(.file(let node)) = result.outcome {
+            v2Cache.withValue { $0.insert(node, at: read.path) }
+        }
         if let completion = read.completion { work.add(.read(Reply(completion, result, completed(read.timing)))) }
     }
 

@@ -39,7 +39,8 @@ final class PrometheusHandler {
     private static let requestBounds = DurationMetrics(first: 500_000, bounds: RequestMetrics.bucketCount).bounds
 
     func respond(on exchange: HTTPExchange) {
-        let make: SharedResult<ByteBuffer>.Computation = { [self, loop = exchange.eventLoop] in makePage(on: loop, completion: $0) }
+        let make: SharedResult<ByteBuffer>.Computation = { [self, loop = exchange.eventLoop] in makePage(on: loop, completion: $0)
+        }
         pages.get(on: replica, computedBy: make) { if exchange.isOpen { exchange.respond(.ok, .prometheus, body: $0) } }
     }
 

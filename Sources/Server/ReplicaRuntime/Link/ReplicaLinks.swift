@@ -38,7 +38,7 @@ final class ReplicaLinks {
 
     func add(_ loop: any EventLoop) throws(StorageError) -> ReplicaLink {
         let link = ReplicaLink(
-            number: ends.count, loop: loop, commands: commands, replies: try LoopQueue(to: loop), view: published, 
+            number: ends.count, loop: loop, commands: commands, replies: try LoopQueue(to: loop), view: published,
             tokens: service.replica.accounts.tokens, v2Cache: service.replica.reads.v2Cache,
             threads: service.queues.threads, storeLimit: service.files.storeLimit)
         ends.append(LinkEnd(self, replies: link.replies))
