@@ -223,7 +223,7 @@ let targets: [Target] = [
             "Codec",
         ]),
     tests(
-        "CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "History", "HTTPTransport", "TLS"] + nio + [nioHTTP]),
+        "CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "EtcdProto", "GRPCTransport", "History", "HTTPTransport", "TLS", protobuf] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
         [

@@ -1,3 +1,5 @@
+import EtcdProto
+import SwiftProtobuf
 import Testing
 
 @testable import Ctl
@@ -10,15 +12,15 @@ struct LockCommandTests {
     private func runAfterWaiting(_ words: [String], ownKey: String) async throws -> Outcome {
         let header = #""header":{"revision":"7"}"#
         let predecessor = #"{"key":"bC8w","create_revision":"3"}"#
-        return try await StubServer.run { request, number in
-            switch request.line {
-            case "POST /v3/lease/grant": .json(200, #"{"ID":"1","TTL":"6000"}"#)
-            case "POST /v3/kv/txn": .json(200, #"{\#(header),"succeeded":true}"#)
-            case "POST /v3/kv/range" where request.body.contains("range_end"):
-                .json(200, #"{\#(header),"kvs":[\#(number == 3 ? predecessor : "")]}"#)
-            case "POST /v3/kv/range": .json(200, #"{\#(header),"kvs":[\#(ownKey)]}"#)
-            case "POST /v3/watch": .json(200, #"{"result":{"events":[{"type":"DELETE","kv":\#(predecessor)}]}}"# + "\n")
-            default: .json(200, "{}")
+        return try await GRPCStubServer.run { request, number in
+            switch request.method {
+            case "LeaseGrant": .messages(#"{"ID":"1","TTL":"6000"}"#)
+            case "Txn": .messages(#"{\#(header),"succeeded":true}"#)
+            case "Range" where (try? Etcdserverpb_RangeRequest(serializedBytes: request.bytes))?.limit == 1:
+                .messages(#"{\#(header),"kvs":[\#(number == 3 ? predecessor : "")]}"#)
+            case "Range": .messages(#"{\#(header),"kvs":[\#(ownKey)]}"#)
+            case "Watch": .messages(#"{"events":[{"type":"DELETE","kv":\#(predecessor)}]}"#)
+            default: .messages("{}")
             }
         } _: { server in
             await etcdctl3(["--endpoints", server.url] + words)

@@ -1,3 +1,5 @@
+import EtcdProto
+import SwiftProtobuf
 import Foundation
 import GoCompat
 import Testing
@@ -12,17 +14,19 @@ struct V3CommandTests {
 
     @Test("A command of only one API version selects that version; a shared command follows ETCDCTL_API, which defaults to 3")
     func apiVersionFollowsCommandAndEnvironment() async throws {
-        try await StubServer.run { request, _ in
-            request.line.contains("/v3/")
-                ? .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)]}") : nodeResponse("get", value: "two")
+        let unset = ["ETCDCTL_API": ""]
+        try await GRPCStubServer.run { request, _ in
+            .messages(request.method == "Put" ? "{}" : "{\(Self.header),\"kvs\":[\(Self.pair)]}")
         } _: { server in
             let flags = ["--endpoints", server.url]
-            let unset = ["ETCDCTL_API": ""]
             #expect(await etcdctl(["put", "foo", "bar"], flags: flags, environment: unset) == Outcome(out: "OK\n"))
             #expect(
                 await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: unset) == Outcome(out: "foo\nbar\n"))
-            #expect(await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"], environment: unset).out == "two\n")
             #expect(await etcdctl(["get", "foo"], flags: flags, environment: ["ETCDCTL_API": "3"]) == Outcome(out: "foo\nbar\n"))
+        }
+        try await StubServer.run(respond: { _, _ in nodeResponse("get", value: "two") }) { server in
+            let flags = ["--endpoints", server.url]
+            #expect(await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"], environment: unset).out == "two\n")
             #expect(
                 await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: ["ETCDCTL_API": "2"])
                     == Outcome(out: "two\n"))
@@ -36,8 +40,8 @@ struct V3CommandTests {
 
     @Test("Keys and values are sent unchanged, and flags may appear anywhere")
     func keysAreSentUnchangedAndFlagsGoAnywhere() async throws {
-        try await StubServer.run { _, _ in
-            .json(200, "{\(Self.header)}")
+        try await GRPCStubServer.run { _, _ in
+            .messages("{\(Self.header)}")
         } _: { server in
             for words in [
                 ["--endpoints", server.url, "put", "k", "--lease=1f", "--", "-v"],
@@ -46,21 +50,20 @@ struct V3CommandTests {
             _ = await etcdctl3([
                 "get", "--endpoints", server.url, "/a", "--prefix", "--limit=3", "--sort-by=modify", "--order", "descend",
             ])
-            let bodies = server.requests.map(\.body)
+            let bodies = server.requests.map(\.bytes)
             #expect(bodies[0] == bodies[1])
-            for part in [#""key":"aw==""#, #""value":"LXY=""#, #""lease":31"#] {
-                #expect(bodies[0].contains(part), "\(bodies[0])")
-            }
-            for part in [#""key":"L2E=""#, #""range_end":"L2I=""#, #""limit":3"#, #""sort_order":2"#, #""sort_target":3"#] {
-                #expect(bodies[2].contains(part), "\(bodies[2])")
-            }
+            let put = try Etcdserverpb_PutRequest(serializedBytes: bodies[0])
+            #expect(put.key == Data("k".utf8) && put.value == Data("-v".utf8) && put.lease == 31)
+            let range = try Etcdserverpb_RangeRequest(serializedBytes: bodies[2])
+            #expect(range.key == Data("/a".utf8) && range.rangeEnd == Data("/b".utf8))
+            #expect(range.limit == 3 && range.sortOrder == .descend && range.sortTarget == .mod)
         }
     }
 
     @Test("The output formats match etcdctl's and preserve 64-bit numbers")
     func outputFormatsPreserve64BitNumbers() async throws {
-        try await StubServer.run { _, _ in
-            .json(200, "{\(Self.header),\"kvs\":[\(Self.pair)],\"count\":\"1\"}")
+        try await GRPCStubServer.run { _, _ in
+            .messages("{\(Self.header),\"kvs\":[\(Self.pair)],\"count\":\"1\"}")
         } _: { server in
             func get(_ flags: String...) async -> Outcome { await etcdctl3(["get", "foo", "--endpoints", server.url] + flags) }
             #expect(
@@ -77,18 +80,15 @@ struct V3CommandTests {
         }
     }
 
-    @Test("An error prints the server's message with etcdctl's exit status, and a non-gateway response is reported")
+    @Test("An error prints the server's message with etcdctl's exit status")
     func errorsPrintServerMessageWithEtcdctlStatus() async throws {
-        let errorBody = #"{"error":"e","message":"etcdserver: requested lease not found","code":5}"#
-        try await StubServer.run { _, number in
-            number == 1 ? .json(404, errorBody) : .json(404, "404 page not found")
+        try await GRPCStubServer.run { _, _ in
+            .status(5, "etcdserver: requested lease not found")
         } _: { server in
             let flags = ["--endpoints", server.url]
             #expect(
                 await etcdctl3(flags + ["lease", "revoke", "1"])
                     == Outcome(err: "Error: failed to revoke lease (etcdserver: requested lease not found)\n", status: 1))
-            let other = await etcdctl3(flags + ["get", "a"])
-            #expect(other.status == 1 && other.err.contains("returned HTTP 404"))
         }
         let port = try await closedPort()
         let unreachable = await etcdctl(
@@ -100,50 +100,59 @@ struct V3CommandTests {
     @Test("A request fails over to the next endpoint and carries the user's token")
     func requestFailsOverWithToken() async throws {
         let port = try await closedPort()
-        try await StubServer.run { request, _ in
-            request.line.contains("authenticate")
-                ? .json(200, "{\(Self.header),\"token\":\"t.1\"}") : .json(200, "{\(Self.header)}")
+        try await GRPCStubServer.run { request, _ in
+            request.method == "Authenticate"
+                ? .messages("{\(Self.header),\"token\":\"t.1\"}") : .messages("{\(Self.header)}")
         } _: { server in
             let outcome = await etcdctl3(
                 ["get", "a"], environment: ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port),\(server.url)", "ETCDCTL_USER": "u:p:w"])
             #expect(outcome.status == 0)
-            #expect(server.requests.map(\.authorization) == [nil, "t.1"])
-            #expect(server.requests[0].body == #"{"name":"u","password":"p:w"}"#)
+            #expect(server.requests.map(\.token) == [nil, "t.1"])
+            let login = try Etcdserverpb_AuthenticateRequest(serializedBytes: server.requests[0].bytes)
+            #expect(login.name == "u" && login.password == "p:w")
         }
     }
 
-    @Test("A watch resumes after a disconnect, and ends when the server cancels it")
+    @Test func consecutiveCallsShareAConnection() async throws {
+        try await GRPCStubServer.run { _, number in
+            number == 1 ? .status(9, "etcdserver: authentication is not enabled") : .bytes([])
+        } _: { server in
+            #expect(await etcdctl3(["--endpoints", server.url, "--user", "u:p", "endpoint", "health"]).status == 0)
+            #expect(server.requests.count == 3 && Set(server.requests.compactMap(\.clientPort)).count == 1)
+        }
+    }
+
+    @Test("A watch resumes after its stream ends, and ends when the server cancels it")
     func watchResumesAfterDisconnectAndEndsOnCancel() async throws {
-        @Sendable func frame(_ rest: String) -> String { "{\"result\":{\(Self.header),\(rest)}}\n" }
+        @Sendable func frame(_ rest: String) -> String { "{\(Self.header),\(rest)}\n" }
         let created = frame("\"created\":true")
-        try await StubServer.run { _, number in
+        try await GRPCStubServer.run { _, number in
             let body =
                 number == 1
                 ? created + frame("\"events\":[{\"kv\":\(Self.pair)}]")
                 : created + frame(#""canceled":true,"compact_revision":"9""#)
-            return .bytes("HTTP/1.1 200 OK\r\n\r\n" + body)
+            return .messages(body)
         } _: { server in
             let outcome = await etcdctl3(["watch", "foo", "--endpoints", server.url])
             #expect(outcome.out == "PUT\nfoo\nbar\n")
             #expect(outcome.status == 5 && outcome.err.hasSuffix("Error: watch is canceled by the server\n"), "\(outcome)")
             #expect(outcome.err.contains("watch was canceled (etcdserver: mvcc: required revision has been compacted)"))
-            #expect(server.requests.last?.body.contains(#""start_revision":8"#) == true, "\(server.requests)")
+            #expect(try Etcdserverpb_WatchRequest(serializedBytes: server.requests[1].bytes).createRequest.startRevision == 8)
         }
     }
 
     @Test("txn reads its input line by line, and accepts binary keys")
     func txnReadsLinesWithBinaryKeys() async throws {
-        try await StubServer.run { _, _ in
-            .json(200, "{\(Self.header),\"succeeded\":true}")
+        try await GRPCStubServer.run { _, _ in
+            .messages("{\(Self.header),\"succeeded\":true}")
         } _: { server in
             let input = "value(\"a\\xff\") != \"1\"\n\nput \"a\\xff\" 'b c'\ndel x --prefix\n\n\nnot read"
             #expect(await etcdctl3(["txn", "--endpoints", server.url], input: input) == Outcome(out: "SUCCESS\n"))
-            let body = try #require(
-                try JSONSerialization.jsonObject(with: Data(server.requests[0].body.utf8)) as? [String: [[String: Any]]])
-            #expect(body["compare"]?[0]["key"] as? String == "Yf8=" && body["compare"]?[0]["result"] as? Int == 3)
-            let put = body["success"]?[0]["request_put"] as? [String: Any]
-            #expect(put?["key"] as? String == "Yf8=" && put?["value"] as? String == "YiBj")
-            #expect(body["success"]?.count == 2 && body["failure"] == nil)
+            let txn = try Etcdserverpb_TxnRequest(serializedBytes: server.requests[0].bytes)
+            #expect(txn.compare[0].key == Data([0x61, 0xff]) && txn.compare[0].result == .notEqual)
+            let put = txn.success[0].requestPut
+            #expect(put.key == Data([0x61, 0xff]) && put.value == Data("b c".utf8))
+            #expect(txn.success.count == 2 && txn.failure.isEmpty)
         }
         let outcome = await etcdctl3(["txn"], input: "value(a) = 1\n")
         #expect(outcome == Outcome(err: "Error: malformed comparison: value(a) = 1; got value(\"\")  \"\"\n", status: 3))

@@ -7,11 +7,15 @@ import Testing
 struct V3InvalidResponseTests {
     /// Runs a command against a server that sends the responses in order, and then repeats the last one.
     private func run(_ words: [String], responses: [String]) async throws -> Outcome {
-        try await StubServer.run { _, number in
-            .json(200, responses[min(number, responses.count) - 1] + "\n")
+        try await GRPCStubServer.run { _, number in
+            .messages(responses[min(number, responses.count) - 1])
         } _: { server in
             await etcdctl3(["--endpoints", server.url] + words)
         }
+    }
+
+    private func run(_ words: [String], bytes: [UInt8]) async throws -> Outcome {
+        try await GRPCStubServer.run(respond: { _, _ in .bytes(bytes) }) { await etcdctl3(["--endpoints", $0.url] + words) }
     }
 
     @Test(arguments: [-1, 3])
@@ -21,23 +25,23 @@ struct V3InvalidResponseTests {
     }
 
     @Test
-    func enumNumberBeyond32BitsIsRejected() async throws {
-        let outcome = try await run(["role", "get", "r", "-w", "protobuf"], responses: [#"{"perm":[{"permType":4294967297}]}"#])
+    func truncatedMessageIsRejected() async throws {
+        let outcome = try await run(["role", "get", "r", "-w", "protobuf"], bytes: [0x12, 9, 8])
         #expect(outcome.status == 1 && outcome.err.hasSuffix("did not return a valid v3 API response\n"), "\(outcome)")
     }
 
     @Test
-    func unknownFieldsAndEnumNamesAreIgnored() async throws {
-        let response = #"{"later":{"a":[1,null]},"alarms":[{"memberID":"1","alarm":"LATER"}]}"#
-        #expect(try await run(["alarm", "list"], responses: [response]) == Outcome(out: "memberID:1 alarm:NONE \n"))
+    func unknownFieldsAreIgnored() async throws {
+        // Field 15, then an alarm of member 1.
+        #expect(try await run(["alarm", "list"], bytes: [0x78, 1, 0x12, 2, 8, 1]) == Outcome(out: "memberID:1 alarm:NONE \n"))
     }
 
     @Test
     func watchSurvivesLargestRevision() async throws {
         let frames = [
-            #"{"result":{"header":{"revision":"\#(Int64.max)"},"created":true}}"#,
-            #"{"result":{"events":[{"kv":{"key":"aw==","value":"dg==","mod_revision":"\#(Int64.max)"}}]}}"#,
-            #"{"result":{"canceled":true}}"#,
+            #"{"header":{"revision":"\#(Int64.max)"},"created":true}"#,
+            #"{"events":[{"kv":{"key":"aw==","value":"dg==","mod_revision":"\#(Int64.max)"}}]}"#,
+            #"{"canceled":true}"#,
         ]
         let outcome = try await run(["watch", "k"], responses: [frames.joined(separator: "\n")])
         #expect(outcome.out == "PUT\nk\nv\n" && outcome.status == 5, "\(outcome)")
@@ -56,7 +60,7 @@ struct V3InvalidResponseTests {
         let file = FileManager.default.temporaryDirectory.appending(path: "etclite-snapshot-\(UUID().uuidString)")
         try Data([1]).write(to: file)
         defer { try? FileManager.default.removeItem(at: file) }
-        let frame = #"{"result":{"blob":"\#(Data(count: bytes).base64EncodedString())"}}"#
+        let frame = #"{"blob":"\#(Data(count: bytes).base64EncodedString())"}"#
         #expect(try await run(["snapshot", "save", file.path], responses: [frame]).err.contains("sha256"))
         #expect(try Data(contentsOf: file) == Data([1]))
     }
@@ -64,7 +68,7 @@ struct V3InvalidResponseTests {
     @Test(arguments: [0, 32])
     func snapshotWithoutDataIsRejected(bytes: Int) async throws {
         let path = FileManager.default.temporaryDirectory.path + "/etclite-snapshot-\(UUID().uuidString)"
-        let frame = #"{"result":{"blob":"\#(Data(count: bytes).base64EncodedString())"}}"#
+        let frame = #"{"blob":"\#(Data(count: bytes).base64EncodedString())"}"#
         let message = "Error: the server sent only \(bytes) bytes, which is too short for a snapshot\n"
         #expect(try await run(["snapshot", "save", path], responses: [frame]) == Outcome(err: message, status: 5))
     }

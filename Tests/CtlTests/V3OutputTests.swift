@@ -5,8 +5,8 @@ import Testing
 @Suite("v3 output formats")
 struct V3OutputTests {
     private func run(_ words: [String], input: String = "", response: String) async throws -> Outcome {
-        try await StubServer.run { _, _ in
-            .json(200, response + "\n")
+        try await GRPCStubServer.run { _, _ in
+            .messages(response)
         } _: { server in
             await etcdctl3(["--endpoints", server.url] + words, input: input)
         }
@@ -41,9 +41,11 @@ struct V3OutputTests {
         #expect(Array(outcome.out.utf8) == [0x0a, 2, 0x18, 7, 0x20, 1])
     }
 
-    @Test(arguments: [#"{"error":{"grpc_code":7,"message":"no"}}"#, #"{"error":{"code":7,"message":"no"}}"#])
-    func errorFrameIsReported(frame: String) async throws {
-        let outcome = try await run(["lease", "keep-alive", "1"], response: frame)
+    @Test
+    func errorOfAStreamIsReported() async throws {
+        let outcome = try await GRPCStubServer.run(respond: { _, _ in .status(7, "no") }) { server in
+            await etcdctl3(["--endpoints", server.url, "lease", "keep-alive", "1"])
+        }
         #expect(outcome == Outcome(err: "Error: rpc error: code = PermissionDenied desc = no\n", status: 2))
     }
 }

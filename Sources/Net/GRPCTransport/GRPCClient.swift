@@ -1,7 +1,8 @@
 import HTTPTransport
 import NIOCore
+import NIOPosix
 
-/// A minimal gRPC client. Each call has a connection of its own.
+/// A minimal gRPC client. Consecutive calls to a server share one connection; a concurrent call opens another.
 package struct GRPCClient: Sendable {
     package enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
         /// The server does not speak gRPC, so the call was not made.
@@ -21,56 +22,63 @@ package struct GRPCClient: Sendable {
         }
     }
 
-    private let http: HTTPClient
+    package let http: HTTPClient
     private let maxMessageBytes: Int
+    private let connections: NIOLoopBoundBox<[GRPCClientConnection]>
 
-    /// - Parameter http: Opens the connections. Its TLS policy must offer HTTP/2.
-    package init(http: HTTPClient, maxMessageBytes: Int) { (self.http, self.maxMessageBytes) = (http, maxMessageBytes) }
+    /// - Parameter http: Opens the connections.
+    package init(http: HTTPClient, maxMessageBytes: Int) {
+        (self.http, self.maxMessageBytes) = (http, maxMessageBytes)
+        connections = .makeBoxSendingValue([], eventLoop: http.eventLoop)
+    }
 
     /// Sends the messages and passes each response message to `consume`, until it returns false or the call ends.
     ///
-    /// - Parameter url: Its target is the method's path.
-    /// - Throws: `Failure`, `HTTPClientError`, or the error of `consume`.
+    /// - Parameters:
+    ///   - url: Its target is the method's path.
+    ///   - metadata: Fields with lower-case names.
+    ///   - halfCloses: Ends the request stream after the messages.
+    /// - Throws: `Failure`, `HTTPClientError`, `CancellationError`, or the error of `consume`.
     package func call(
-        _ url: HTTPURL, metadata: HTTPClientHeaders, messages: [[UInt8]], deadlines: HTTPClientDeadlines,
+        _ url: HTTPURL, metadata: HTTPClientHeaders, messages: [[UInt8]], halfCloses: Bool = true, deadlines: HTTPClientDeadlines,
         _ consume: ([UInt8]) async throws -> Bool
     ) async throws {
-        var (headers, body) = (metadata, ByteBuffer())
-        headers.append("Content-Type", "application/grpc")
-        for message in messages {
-            body.writeMessagePrefix(message.count)
-            body.writeBytes(message)
-        }
-        let request = HTTPClientRequest(
-            method: "POST", url: url, headers: headers, body: Array(buffer: body), deadlines: deadlines)
-        try await http.with(codec: { GRPCClientCodec(isEncrypted: url.isEncrypted) }).withResponse(to: request) { head, chunks in
-            guard head.status != GRPCClientCodec.unsupportedStatus.code, head.status != 404 else { throw Failure.unsupported }
-            guard head.status == 200 else { throw Failure.httpStatus(head.status) }
-            var input = ByteBuffer()
-            for try await chunk in chunks {
-                input.writeBytes(chunk)
-                while let (flag, bytes) = try nextMessage(in: &input) {
-                    if flag == GRPCClientCodec.statusFlag { return try Self.requireSuccess(bytes) }
-                    guard flag == 0 else { throw Failure.invalidResponse }
-                    guard try await consume(bytes) else { return }
-                }
+        try Task.checkCancellation()
+        let (loop, deadline) = (http.eventLoop, deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture)
+        let call = try await loop.flatSubmit {
+            connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline).map { connection in
+                let call = GRPCClientCall(url, metadata, messages, halfCloses: halfCloses, maxMessageBytes: maxMessageBytes)
+                connection.value.begin(call, until: deadline)
+                return NIOLoopBound(call, eventLoop: loop)
             }
-            throw Failure.invalidResponse
+        }.get()
+        @Sendable func cancel() { loop.execute { call.value.connection?.close(CancellationError()) } }
+        defer { cancel() }
+        try await withTaskCancellationHandler(
+            operation: {
+                while let message = try await loop.flatSubmit({ call.value.nextMessage(on: loop) }).get() {
+                    try Task.checkCancellation()
+                    guard try await consume(message) else { return }
+                }
+            }, onCancel: cancel)
+    }
+
+    /// Returns an idle connection, or opens one. Runs on the event loop.
+    private func connection(to url: HTTPURL, timeout: TimeAmount, deadline: NIODeadline)
+        -> EventLoopFuture<NIOLoopBound<GRPCClientConnection>>
+    {
+        let (loop, server) = (http.eventLoop, url.with(target: ""))
+        if let idle = connections.value.first(where: { $0.isIdle && $0.server == server }) {
+            return loop.makeSucceededFuture(NIOLoopBound(idle, eventLoop: loop))
         }
-    }
-
-    private func nextMessage(in input: inout ByteBuffer) throws(Failure) -> (flag: UInt8, bytes: [UInt8])? {
-        var rest = input
-        guard let (flag, length) = rest.readMultipleIntegers(as: (UInt8, UInt32).self) else { return nil }
-        guard length <= maxMessageBytes else { throw .invalidResponse }
-        guard let bytes = rest.readBytes(length: Int(length)) else { return nil }
-        input = ByteBuffer(bytes: rest.readableBytesView)
-        return (flag, bytes)
-    }
-
-    private static func requireSuccess(_ status: [UInt8]) throws(Failure) {
-        let digits = status.prefix { $0 != UInt8(ascii: " ") }
-        guard let code = Int(String(decoding: digits, as: UTF8.self)) else { throw .invalidResponse }
-        if code != 0 { throw .status(code: code, message: String(decoding: status.dropFirst(digits.count + 1), as: UTF8.self)) }
+        return http.dial(url, timeout: min(timeout, deadline - .now()), isHTTP2: true, options: { $0 }, initialize: { _ in })
+            .flatMapThrowing { channel in
+                let connection = GRPCClientConnection(to: server)
+                try channel.pipeline.syncOperations.addHandler(connection)
+                connections.value = connections.value.filter(\.isOpen) + [connection]
+                return NIOLoopBound(connection, eventLoop: loop)
+            }.flatMapErrorThrowing { error in
+                throw NIODeadline.now() < deadline ? HTTPClientError(dialling: error, to: url) : .timedOut(.total, address: url.hostHeader)
+            }
     }
 }

@@ -22,7 +22,6 @@ struct TLSContexts: Sendable {
         // `ChainVerifier` has the trust anchors and checks the host name. NIOSSL would also accept the common name, unlike Go.
         client.trustRoots = .certificates([])
         client.certificateVerification = settings.trustsAnyServer ? .none : .noHostnameVerification
-        if settings.dialsHTTP2 { client.applicationProtocols = ["h2"] }
         TLSContexts.apply(settings, to: &client)
         clientConfiguration = client
     }

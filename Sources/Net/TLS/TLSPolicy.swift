@@ -20,7 +20,8 @@ package final class TLSPolicy: Sendable {
 
     private struct State {
         var contexts: TLSContexts
-        var client: NIOSSLContext?
+        /// Created on first use, for each list of ALPN protocols.
+        var clients: [[String]: NIOSSLContext] = [:]
         var renewals = 0
         var failures = 0
     }
@@ -77,16 +78,20 @@ package final class TLSPolicy: Sendable {
     /// Appends the handlers that encrypt an outbound connection. The server's certificate must be valid for `host` unless
     /// `trustsAnyServer` is set.
     ///
-    /// - Parameter host: A name or an IP address; nil for a Unix domain socket, which is verified as `localhost`.
+    /// - Parameters:
+    ///   - host: A name or an IP address; nil for a Unix domain socket, which is verified as `localhost`.
+    ///   - protocols: Offered in ALPN.
     @discardableResult
-    package func addClientHandlers(to pipeline: ChannelPipeline.SynchronousOperations, host: String?) throws
+    package func addClientHandlers(to pipeline: ChannelPipeline.SynchronousOperations, host: String?, protocols: [String] = []) throws
         -> NIOSSLClientHandler
     {
         // The zone of an IPv6 address is not part of a certificate's names.
         let host = String((host ?? "localhost").prefix { $0 != "%" })
         let (context, verifier) = try state.withLock { state in
-            let context = try state.client ?? NIOSSLContext(configuration: state.contexts.clientConfiguration)
-            state.client = context
+            var configuration = state.contexts.clientConfiguration
+            configuration.applicationProtocols = protocols
+            let context = try state.clients[protocols] ?? NIOSSLContext(configuration: configuration)
+            state.clients[protocols] = context
             return (context, state.contexts.verifier)
         }
         // An IP address is not sent as SNI.
@@ -188,7 +193,7 @@ package final class TLSPolicy: Sendable {
             do throws(TLSError) {
                 if outcome.renewed != nil, let files {
                     let contexts = try TLSContexts(settings, files)
-                    state.withLock { ($0.contexts, $0.client, $0.renewals) = (contexts, nil, $0.renewals + 1) }
+                    state.withLock { ($0.contexts, $0.clients, $0.renewals) = (contexts, [:], $0.renewals + 1) }
                 }
             } catch {
                 outcome = ReloadOutcome(failure: error.description)

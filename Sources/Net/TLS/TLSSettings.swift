@@ -21,8 +21,6 @@ package struct TLSSettings: Sendable, Equatable {
     package var checksAddress = false
     /// Skips verification of the server on outbound connections, because members use self-signed certificates.
     package var trustsAnyServer = false
-    /// Whether outbound connections ask for HTTP/2 in ALPN, as gRPC requires.
-    package var dialsHTTP2 = false
     /// Empty means NIOSSL's defaults.
     package var cipherSuites: [CipherSuite] = []
     package var minimumVersion = Version.tls12

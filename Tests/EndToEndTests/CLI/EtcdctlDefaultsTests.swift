@@ -1,4 +1,5 @@
 import Foundation
+import TestCertificates
 import Testing
 
 /// The client as scripts for etcdctl 3.5 to 3.7 call it: without `ETCDCTL_API`.
@@ -60,6 +61,32 @@ struct EtcdctlDefaultsTests {
             #expect(columns.count == count && columns.firstIndex(of: "true") == isLeader, "\(columns)")
             #expect(try ctl(server, "version", environment).text.hasSuffix("API version: \(release)\n"))
         }
+    }
+
+    /// etcd serves gRPC only to clients that ask for HTTP/2 in ALPN.
+    @Test(.enabled(if: Program.isInstalled("etcd"), "needs etcd"))
+    func putReachesEtcdOverTLSWithoutTheGateway() throws {
+        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let member = try EncryptedMember("m", in: testDir, program: "etcd")
+        try member.trust(authority)
+        try member.certify(by: authority)
+        member.flags = member.tlsFlags(requiresCertificate: false) + member.tlsFlags("peer-") + ["--enable-grpc-gateway=false"]
+        try member.start()
+        let flags = ["--endpoints", member.url, "--cacert", member.certificates + "/ca.pem", "--command-timeout=60s"]
+        let run = try Run(Program.client, flags + ["put", "k", "v"])
+        #expect(run.succeeded, "\(run.text)")
+        try member.stop()
+    }
+
+    @Test func aPortWithoutGRPCIsReportedButServesV2Keys() throws {
+        let (testDir, port) = (try TestDirectory(), try Ports.free())
+        let server = try Server(spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
+        try #require(eventually(within: Server.startSeconds) { server.log.contains("ready to serve client requests") })
+        _ = try HTTPClient(port: port).put("/k", "two")
+        let flags = ["--endpoints=127.0.0.1:\(port)", "--command-timeout=30s"]
+        #expect(try Run(Program.client, flags + ["put", "k", "v"]).text.contains("does not speak gRPC"))
+        #expect(try Run(Program.client, flags + ["get", "/k"]).text.hasSuffix("\ntwo\n"))
+        #expect(try server.client().request("POST", "/v3/kv/range", json: #"{"key":"aw=="}"#).status == 404)
     }
 
     @Test func commandsUseGRPCIfTheGatewayIsOff() throws {

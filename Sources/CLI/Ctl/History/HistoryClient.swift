@@ -19,7 +19,7 @@ final class HistoryClient {
     }
 
     let space: KeySpace
-    /// Its gateway is logged in if `space` is v3.
+    /// Its v3 client is logged in if `space` is v3.
     let connection: InspectClient
     /// The state at `init` or at the last `refresh`. It includes every write that was acknowledged before.
     private(set) var now = HistoryPosition(index: 0, time: 0, revision: 0, keysIndex: 0)

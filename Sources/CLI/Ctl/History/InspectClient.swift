@@ -5,7 +5,7 @@ import Presentation
 
 /// Calls the routes below `/etclite/inspect/` on one member at a time.
 struct InspectClient: Sendable {
-    let gateway: V3.Gateway
+    let v3: V3.Client
     /// The value of the Authorization header: a v3 token, or Basic credentials.
     let authorization: String?
     let isSerializable: Bool
@@ -18,10 +18,10 @@ struct InspectClient: Sendable {
     /// - Parameter usesToken: Whether to log in to the v3 API. Otherwise a password is sent with each request.
     init(_ invocation: V3.Invocation, usesToken: Bool) async throws {
         if usesToken {
-            gateway = try await invocation.connect()
-            authorization = gateway.token
+            v3 = try await invocation.connect()
+            authorization = v3.token
         } else {
-            gateway = try await invocation.unauthenticatedGateway()
+            v3 = try await invocation.unauthenticatedClient()
             authorization = try invocation.credentials().map { "Basic " + Data("\($0):\($1)".utf8).base64EncodedString() }
         }
         let consistency = invocation.flags.string("consistency")
@@ -45,9 +45,9 @@ struct InspectClient: Sendable {
         let deadline = ContinuousClock.now + (timeout ?? queryTimeout)
         while true {
             message.deadlines = HTTPClientDeadlines(
-                connect: gateway.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
+                connect: v3.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
             let response: HTTPClientResponse
-            do { response = try await gateway.http.response(to: message, maxBodyBytes: Self.maxBodyBytes) } catch {
+            do { response = try await v3.http.response(to: message, maxBodyBytes: Self.maxBodyBytes) } catch {
                 throw Inspect.Failure(.unavailable, "\(endpoint.text): \(error)")
             }
             if response.status == 200, let result: Response = Inspect.decode(response.body) { return result }
@@ -93,7 +93,7 @@ struct InspectClient: Sendable {
         -> (response: Response, endpoint: V3.Endpoint)
     {
         var problems: [String] = []
-        for endpoint in gateway.endpoints {
+        for endpoint in v3.endpoints {
             do throws(Inspect.Failure) { return (try await call(path, request, at: endpoint), endpoint) } catch {
                 guard error.reason != .denied, error.reason != .invalid else { throw CommandError(v3: error.message) }
                 problems.append(error.message)
@@ -125,7 +125,7 @@ struct InspectClient: Sendable {
         let advertised = origin.peers.flatMap(\.clientURLs).compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
             .filter { ($0.url.isEncrypted || !endpoint.url.isEncrypted) && ["", "/"].contains($0.url.target) }
         var others: [V3.Endpoint] = []
-        for other in gateway.endpoints + advertised
+        for other in v3.endpoints + advertised
         where !([endpoint] + others).contains(where: { $0.url.address == other.url.address }) {
             others.append(other)
         }

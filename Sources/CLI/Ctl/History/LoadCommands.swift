@@ -57,7 +57,7 @@ enum LoadCommands {
         request.milliseconds = milliseconds
         let results: [Result<Inspect.Traffic, _>] = await client.callAll(
             Inspect.trafficPath, request, at: [endpoint] + client.otherEndpoints(than: endpoint, first.origin),
-            timeout: .milliseconds(milliseconds) + client.gateway.callTimeout)
+            timeout: .milliseconds(milliseconds) + client.v3.callTimeout)
         var (samples, problems) = ([UInt64: Inspect.Traffic](), [String]())
         for result in results {
             switch result {

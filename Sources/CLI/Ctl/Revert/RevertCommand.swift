@@ -49,13 +49,13 @@ final class RevertCommand {
         case .v3:
             try await command.run {
                 V3RevertWriter(
-                    connection.gateway, timeout: connection.queryTimeout, restoresExpired: command.pass.options.restoresExpired)
+                    connection.v3, timeout: connection.queryTimeout, restoresExpired: command.pass.options.restoresExpired)
             }
         case .v2:
             let options = try GlobalOptions(
                 FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
             let client = ClusterClient(
-                endpoints: connection.gateway.endpoints.map(\.url), http: connection.gateway.http, options: options,
+                endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http, options: options,
                 console: invocation.console, authorization: connection.authorization)
             try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout) { command.history.ttlNow } }
         }
@@ -254,7 +254,7 @@ final class RevertCommand {
     }
 
     private func commandLine(to: UInt64, until: UInt64, _ options: [String]) -> String {
-        let endpoints = history.connection.gateway.endpoints.map(\.text).joined(separator: ",")
+        let endpoints = history.connection.v3.endpoints.map(\.text).joined(separator: ",")
         let words =
             ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to)", "--until", "\(until)"] + options
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))

@@ -5,7 +5,7 @@
 struct TransactionBatcher {
     /// A step has three of the 16,384 operations that a request may have in all: a comparison, a write and a read.
     private var maxSteps = 16_384 / 3
-    /// In Base64, this stays below the gateway's limit for a request body.
+    /// Below the largest `--max-request-bytes` that etcd recommends, 10 MiB.
     private var maxBytes = 7 << 20
     private static let defaultMaxTxnOps = 128
 

@@ -7,7 +7,7 @@ import SwiftProtobuf
 struct V3RevertWriter: RevertWriter {
     private static let maxKnownLeases = 100_000
 
-    private let gateway: V3.Gateway
+    private let client: V3.Client
     /// For one transaction, which may be much larger than an ordinary call.
     private let timeout: Duration
     private let restoresExpired: Bool
@@ -16,14 +16,14 @@ struct V3RevertWriter: RevertWriter {
     private var knownLeases: [Int64: Bool] = [:]
     private(set) var revisions: [Int64] = []
 
-    init(_ gateway: V3.Gateway, timeout: Duration, restoresExpired: Bool) {
-        (self.gateway, self.timeout, self.restoresExpired) = (gateway, timeout, restoresExpired)
+    init(_ client: V3.Client, timeout: Duration, restoresExpired: Bool) {
+        (self.client, self.timeout, self.restoresExpired) = (client, timeout, restoresExpired)
     }
 
     mutating func liveLeases(among leases: Set<Int64>) async throws -> Set<Int64> {
         if knownLeases.count > Self.maxKnownLeases { knownLeases = [:] }
         for lease in leases where knownLeases[lease] == nil {
-            knownLeases[lease] = try await gateway.call(.leaseTimeToLive, .with { $0.id = lease }).ttl >= 0
+            knownLeases[lease] = try await client.call(.leaseTimeToLive, .with { $0.id = lease }).ttl >= 0
         }
         return leases.filter { knownLeases[$0] == true }
     }
@@ -41,7 +41,7 @@ struct V3RevertWriter: RevertWriter {
     private mutating func commit(_ batch: [RevertStep], _ report: (RevertStep) -> Void) async throws {
         let response: Etcdserverpb_TxnResponse
         do {
-            response = try await gateway.call(.transaction, Self.transaction(batch), timeout: timeout)
+            response = try await client.call(.transaction, Self.transaction(batch), timeout: timeout)
         } catch V3.CallError.rejected(_, "etcdserver: too many operations in txn request") where batch.count > 1 {
             return batcher.handleTooManyOperations(in: batch)
         } catch V3.CallError.rejected(_, let message) where Self.isSizeError(message) {
@@ -71,7 +71,7 @@ struct V3RevertWriter: RevertWriter {
                 continue
             }
             // The change may be the last transaction of a run that was killed.
-            let found = try await gateway.call(.range, V3.KeyRange(key: step.key).rangeRequest).kvs.first
+            let found = try await client.call(.range, V3.KeyRange(key: step.key).rangeRequest).kvs.first
             let state = found.map { KeyState(value: Array($0.value), created: 0, modified: 0, lease: $0.lease) }
             report(step.with(KeyState.isReverted(state, to: step.target) ? .alreadyReverted : .conflict))
         }

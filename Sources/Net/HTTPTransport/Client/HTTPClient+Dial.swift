@@ -9,11 +9,12 @@ extension HTTPClient {
     ///
     /// - Parameters:
     ///   - timeout: Limits the time until requests can be sent, including the TLS handshake.
+    ///   - isHTTP2: Asks for HTTP/2 in ALPN, and leaves out the HTTP/1.1 encoder and decoder.
     ///   - options: Adds the caller's channel options.
     ///   - initialize: Adds the caller's handlers after the HTTP request encoder and response decoder.
     /// - Returns: The channel, or an error that `HTTPClientError(dialling:to:)` can convert.
     package func dial(
-        _ url: HTTPURL, timeout: TimeAmount,
+        _ url: HTTPURL, timeout: TimeAmount, isHTTP2: Bool = false,
         options: (ClientBootstrap) -> ClientBootstrap,
         initialize: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
@@ -23,17 +24,18 @@ extension HTTPClient {
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let handshakeDone {
-                    try tls.addClientHandlers(to: pipeline, host: url.serverName)
+                    try tls.addClientHandlers(to: pipeline, host: serverName ?? url.serverName, protocols: isHTTP2 ? ["h2"] : [])
                     try pipeline.addHandler(TLSHandshakeWaiter(handshakeDone, until: deadline))
                 }
-                try pipeline.addHTTPClientHandlers()
+                if !isHTTP2 { try pipeline.addHTTPClientHandlers() }
                 try initialize(channel)
             }
         }
         let connected =
             switch url.address {
             case .host(let host, let port):
-                bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(HostAddresses(host, on: eventLoop))
+                (localAddress.map(bootstrap.bind) ?? bootstrap)
+.channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(HostAddresses(host, on: eventLoop))
                     .connect(host: host, port: port)
             case .unixSocket(let path): bootstrap.connect(unixDomainSocketPath: path)
             }

@@ -5,11 +5,10 @@ import TLS
 
 /// A small HTTP/1.1 client that opens one connection per request and follows no redirects.
 package struct HTTPClient: Sendable {
-    let eventLoop: any EventLoop
+    package let eventLoop: any EventLoop
     let tls: TLSPolicy
-    private var makeCodec: (@Sendable () -> any ChannelHandler)?
-    private var serverName: String?
-    private let localAddress: SocketAddress?
+    private(set) var serverName: String?
+    let localAddress: SocketAddress?
 
     /// - Parameters:
     ///   - eventLoop: Runs all connections. The caller remains responsible for shutting it down.
@@ -23,13 +22,6 @@ package struct HTTPClient: Sendable {
 
     /// Returns a copy that uses another TLS policy.
     package func with(_ tls: TLSPolicy) -> HTTPClient { HTTPClient(eventLoop: eventLoop, tls: tls, localAddress: localAddress) }
-
-    /// Returns a copy that puts its requests on the wire with this handler instead of as HTTP/1.1.
-    package func with(codec: @escaping @Sendable () -> any ChannelHandler) -> HTTPClient {
-        var client = self
-        client.makeCodec = codec
-        return client
-    }
 
     /// Returns a copy that requires this name in the server's certificate; nil means the host of the URL.
     package func with(serverName: String?) -> HTTPClient {
@@ -96,7 +88,7 @@ package struct HTTPClient: Sendable {
         var bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
         if let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
-        let (url, tls, makeCodec, serverName) = (request.url, tls, makeCodec, serverName ?? request.url.serverName)
+        let (url, tls, serverName) = (request.url, tls, serverName ?? request.url.serverName)
         @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
             channel.eventLoop.makeCompletedFuture {
                 if let target = url.tunnelTarget {
@@ -104,11 +96,7 @@ package struct HTTPClient: Sendable {
                         ProxyTunnel(to: target, via: url.address, until: start + TimeAmount(deadlines.connect)))
                 }
                 if url.isEncrypted { try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: serverName) }
-                if let makeCodec {
-                    try channel.pipeline.syncOperations.addHandler(makeCodec())
-                } else {
-                    try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                }
+                try channel.pipeline.syncOperations.addHTTPClientHandlers()
                 try channel.pipeline.syncOperations.addHandler(ResponseDeadlines(responseDeadlines))
                 return try AsyncChannel(wrappingChannelSynchronously: channel)
             }

@@ -73,18 +73,8 @@ final class ResponseDeadlines: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let error = error as? HTTPClientError { return fail(error, context: context) }
-        let reason = TLSErrorText.text(error)
-        switch state {
-        case .handshaking:
-            fail(reason.map(handshakeError) ?? HTTPClientError(reading: error, headReceived: false), context: context)
-        // Without close_notify the response may have been truncated by an attacker.
-        case .awaitingHead where TLSErrorText.isUncleanShutdown(error), .inBody where TLSErrorText.isUncleanShutdown(error):
-            fail(.closedEarly(headReceived: state == .inBody), context: context)
-        case .awaitingHead, .inBody, .finished:
-            fail(
-                reason.map { .connectionBroken(reason: $0) } ?? HTTPClientError(reading: error, headReceived: state == .inBody),
-                context: context)
-        }
+        if state == .handshaking, let reason = TLSErrorText.text(error) { return fail(handshakeError(reason), context: context) }
+        fail(HTTPClientError(reading: error, headReceived: state == .inBody), context: context)
     }
 
     /// No byte of the request has been sent.
@@ -128,12 +118,14 @@ extension HTTPURL.Address: CustomStringConvertible {
 
 extension HTTPClientError {
     /// Converts an error that occurred after the connection was established.
-    init(reading error: any Error, headReceived: Bool) {
+    package init(reading error: any Error, headReceived: Bool) {
         switch error {
         case HTTPParserError.invalidEOFState: self = .closedEarly(headReceived: headReceived)
+        // Without close_notify the response may have been truncated by an attacker.
+        case _ where TLSErrorText.isUncleanShutdown(error): self = .closedEarly(headReceived: headReceived)
         case let error as HTTPParserError: self = .malformed(reason: String(describing: error))
         case let error as IOError: self = .connectionBroken(reason: "read: \(Self.text(ofErrno: error.errnoCode))")
-        default: self = .malformed(reason: String(describing: error))
+        default: self = TLSErrorText.text(error).map { .connectionBroken(reason: $0) } ?? .malformed(reason: String(describing: error))
         }
     }
 

@@ -41,7 +41,6 @@ enum V3DiscoveryOptions {
         result.requestTimeout = timeout("request-timeout") ?? result.requestTimeout
         (result.tls.certificateFile, result.tls.keyFile, result.tls.trustedCAFile) = (text("cert"), text("key"), text("cacert"))
         result.tls.trustsAnyServer = settings.boolean("discovery-insecure-skip-tls-verify")
-        result.tls.dialsHTTP2 = true
         result.serverName = text("server-name")
         result.requiresTLS = !settings.boolean("discovery-insecure-transport")
         (result.user, result.password) = (text("user") ?? "", text("password") ?? "")

@@ -6,7 +6,7 @@ extension V3 {
         case deadlineExceeded
         /// The connection was lost, and the request may have been applied.
         case connectionLost(String)
-        /// The endpoint does not implement the v3 JSON gateway.
+        /// The endpoint does not speak gRPC, or its response is malformed.
         case invalidResponse(String)
 
         static let unavailable = 14

@@ -6,13 +6,13 @@ import SwiftProtobuf
 extension V3 {
     /// A lease that is kept alive, and that owns lock and election keys.
     struct Session: Sendable {
-        let gateway: Gateway
+        let client: Client
         let lease: Int64
         private let seconds: Int64
 
-        init(_ gateway: Gateway, seconds: Int64) async throws {
-            self.gateway = gateway
-            let response = try await gateway.call(.leaseGrant, .with { $0.ttl = seconds })
+        init(_ client: Client, seconds: Int64) async throws {
+            self.client = client
+            let response = try await client.call(.leaseGrant, .with { $0.ttl = seconds })
             lease = response.id
             self.seconds = max(response.ttl, 1)
         }
@@ -26,7 +26,7 @@ extension V3 {
             while true {
                 try await Task.sleep(for: Self.renewalInterval(seconds: seconds))
                 do {
-                    guard try await gateway.call(.leaseKeepAlive, .with { $0.id = lease }).ttl > 0 else { return }
+                    guard try await client.call(.leaseKeepAlive, .with { $0.id = lease }).ttl > 0 else { return }
                     lastRenewal = .now
                 } catch is CallError {
                     if lastRenewal.duration(to: .now) > .seconds(seconds) { return }
@@ -35,7 +35,7 @@ extension V3 {
         }
 
         /// Revokes the lease, which deletes its keys.
-        func close() async throws { _ = try await gateway.call(.leaseRevoke, .with { $0.id = lease }) }
+        func close() async throws { _ = try await client.call(.leaseRevoke, .with { $0.id = lease }) }
 
         /// Creates a key under `name/`, and waits until all keys created there before it are deleted.
         ///
@@ -58,7 +58,7 @@ extension V3 {
                 $0.compare = [isAbsent]
                 $0.success = [.with { $0.requestPut = put }]
             }
-            let response = try await gateway.call(.transaction, transaction)
+            let response = try await client.call(.transaction, transaction)
             guard response.succeeded else {
                 throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client")
             }
@@ -70,16 +70,16 @@ extension V3 {
                 request.sortTarget = .create
                 request.sortOrder = .descend
                 request.limit = 1
-                let earlier = try await gateway.call(.range, request)
+                let earlier = try await client.call(.range, request)
                 guard let predecessor = earlier.kvs.first else { break }
                 var watch = Watch(
-                    gateway: gateway, range: KeyRange(key: Array(predecessor.key)), revision: earlier.header.revision)
+                    client: client, range: KeyRange(key: Array(predecessor.key)), revision: earlier.header.revision)
                 try await watch.run { message in
                     !message.canceled && !message.events.contains { $0.type == .delete }
                 }
             }
             // The lease may have ended during the wait, and `keepAlive` notices that only at the next renewal.
-            let own = try await gateway.call(.range, KeyRange(key: key).rangeRequest)
+            let own = try await client.call(.range, KeyRange(key: key).rangeRequest)
             guard own.kvs.first?.createRevision == created else { throw CommandError(v3: "session expired") }
             return (key, own.header)
         }

@@ -7,7 +7,7 @@ extension V3 {
     struct Watch: Sendable {
         private static let retryDelay = Duration.milliseconds(100)
 
-        private(set) var gateway: Gateway
+        private(set) var client: Client
         let range: KeyRange
         var includesPrevious = false
         var reportsProgress = false
@@ -33,7 +33,7 @@ extension V3 {
                 var requests: [Etcdserverpb_WatchRequest] = [.with { $0.createRequest = creation }]
                 if wantsProgress { requests.append(.with { $0.progressRequest = .init() }) }
                 do {
-                    try await gateway.stream(.watch, requests) { message in
+                    try await client.stream(.watch, requests) { message in
                         if message.canceled {
                             isFinished = true
                             _ = try await consume(message)
@@ -54,7 +54,7 @@ extension V3 {
                     }
                 } catch CallError.connectionLost, CallError.deadlineExceeded, CallError.rejected(CallError.unavailable, _) {
                     // Retry on the next endpoint, or on the same one once it is back.
-                    gateway.rotateEndpoints()
+                    client.rotateEndpoints()
                 }
                 if !isFinished { try await Task.sleep(for: Self.retryDelay) }
             }

@@ -1,6 +1,7 @@
 import Discovery
 import EtcdProto
 import GoCompat
+import GRPCTransport
 import HTTPTransport
 import NIOPosix
 import SwiftProtobuf
@@ -168,25 +169,25 @@ extension V3 {
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///
         /// - Throws: `CommandError`.
-        func connect() async throws -> Gateway { try await authenticated(unauthenticatedGateway(), as: credentials()) }
+        func connect() async throws -> Client { try await authenticated(unauthenticatedClient(), as: credentials()) }
 
         /// Returns a client without authenticating.
         ///
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
-        func unauthenticatedGateway(moreDefaults: [String] = []) async throws -> Gateway {
+        func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
             var texts = try await discoveredEndpoints()
             if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
-            var gateway = gateway(
+            var client = client(
                 try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
-            gateway.token = options.token
-            return gateway
+            client.token = options.token
+            return client
         }
 
-        func gateway(_ endpoints: [Endpoint], tls: TLSPolicy) -> Gateway {
+        func client(_ endpoints: [Endpoint], tls: TLSPolicy) -> Client {
             let console = console
-            return Gateway(
-                endpoints: endpoints, http: context.http.with(tls), dialTimeout: options.dialTimeout,
-                callTimeout: options.commandTimeout,
+            return Client(
+                endpoints: endpoints, grpc: GRPCClient(http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes),
+ dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
                 logFailover: { console.errorLine($0) })
         }
 
@@ -212,15 +213,15 @@ extension V3 {
             return (user, typed)
         }
 
-        func authenticated(_ gateway: Gateway, as user: Credentials?) async throws -> Gateway {
-            guard let (name, password) = user else { return gateway }
-            var authorized = gateway
+        func authenticated(_ client: Client, as user: Credentials?) async throws -> Client {
+            guard let (name, password) = user else { return client }
+            var authorized = client
             do {
                 let request = Etcdserverpb_AuthenticateRequest.with {
                     $0.name = name
                     $0.password = password
                 }
-                authorized.token = try await gateway.call(.authenticate, request).token
+                authorized.token = try await client.call(.authenticate, request).token
             } catch CallError.rejected(_, "etcdserver: authentication is not enabled") {
                 // As in etcdctl, continue without a token.
             } catch let failure as CallError {

@@ -26,8 +26,8 @@ extension V3 {
         @Sendable static func performance(_ invocation: Invocation) async throws {
             let (rate, clients) = try model(invocation, rates)
             let prefix = invocation.flags.string("prefix")
-            let gateway = try await invocation.connect()
-            try await requireEmpty(prefix, gateway)
+            let client = try await invocation.connect()
+            try await requireEmpty(prefix, client)
             let report = Report()
             let start = ContinuousClock.now
             await withTaskGroup(of: Void.self) { group in
@@ -38,13 +38,13 @@ extension V3 {
                             let due = start + .seconds(Double(report.next()) / Double(rate))
                             guard due - start < .seconds(seconds) else { return }
                             try? await Task.sleep(until: due, clock: .continuous)
-                            await put(prefix, keyBytes: 256, valueBytes: 1024, gateway, report)
+                            await put(prefix, keyBytes: 256, valueBytes: 1024, client, report)
                         }
                     }
                 }
             }
             let total = start.duration(to: .now)
-            try await cleanUp(prefix, gateway, invocation)
+            try await cleanUp(prefix, client, invocation)
             try evaluate(report, perSecond: Double(rate), total, invocation.console)
         }
 
@@ -84,9 +84,9 @@ extension V3 {
         @Sendable static func dataScale(_ invocation: Invocation) async throws {
             let (keys, clients) = try model(invocation, sizes)
             let (prefix, console) = (invocation.flags.string("prefix"), invocation.console)
-            let gateway = try await invocation.connect()
-            try await requireEmpty(prefix, gateway)
-            let before = try await residentMemory(gateway, "before")
+            let client = try await invocation.connect()
+            try await requireEmpty(prefix, client)
+            let before = try await residentMemory(client, "before")
             console.line(
                 "Start data scale check for work load [\(keys) key-value pairs, 1024 bytes per key-value, \(clients) concurrent clients]."
             )
@@ -94,12 +94,12 @@ extension V3 {
             await withTaskGroup(of: Void.self) { group in
                 for _ in 0..<clients {
                     group.addTask {
-                        while report.next() <= keys { await put(prefix, keyBytes: 512, valueBytes: 512, gateway, report) }
+                        while report.next() <= keys { await put(prefix, keyBytes: 512, valueBytes: 512, client, report) }
                     }
                 }
             }
-            let after = try await residentMemory(gateway, "after")
-            try await cleanUp(prefix, gateway, invocation)
+            let after = try await residentMemory(client, "after")
+            try await cleanUp(prefix, client, invocation)
             let errors = report.result.errors
             guard errors.isEmpty else {
                 console.line("FAIL: too many errors")
@@ -126,17 +126,17 @@ extension V3 {
             return model
         }
 
-        private static func requireEmpty(_ prefix: String, _ gateway: Gateway) async throws {
+        private static func requireEmpty(_ prefix: String, _ client: Client) async throws {
             var request = KeyRange.prefix(Array(prefix.utf8)).rangeRequest
             request.limit = 1
-            guard try await gateway.call(.range, request).kvs.isEmpty else {
+            guard try await client.call(.range, request).kvs.isEmpty else {
                 throw CommandError(
                     v3: "prefix \(GoFormat.quoted(prefix)) has keys. Delete with etcdctl del --prefix \(prefix) first",
                     status: CommandError.invalidInput)
             }
         }
 
-        private static func put(_ prefix: String, keyBytes: Int, valueBytes: Int, _ gateway: Gateway, _ report: Report) async {
+        private static func put(_ prefix: String, keyBytes: Int, valueBytes: Int, _ client: Client, _ report: Report) async {
             let name = GoFormat.hex(UInt64.random(in: 0...UInt64.max), width: 16)
             let key = Array((prefix + name).utf8) + [UInt8](repeating: 0, count: keyBytes - 16)
             let request = Etcdserverpb_PutRequest.with {
@@ -145,16 +145,16 @@ extension V3 {
             }
             let start = ContinuousClock.now
             do {
-                _ = try await gateway.call(.put, request, timeout: .seconds(seconds))
+                _ = try await client.call(.put, request, timeout: .seconds(seconds))
                 report.add(start.duration(to: .now) / .seconds(1))
             } catch {
                 report.add("\(error)")
             }
         }
 
-        private static func cleanUp(_ prefix: String, _ gateway: Gateway, _ invocation: Invocation) async throws {
+        private static func cleanUp(_ prefix: String, _ client: Client, _ invocation: Invocation) async throws {
             let timeout = Duration.seconds(30)
-            let response = try await gateway.call(
+            let response = try await client.call(
                 .deleteRange, KeyRange.prefix(Array(prefix.utf8)).deleteRequest, timeout: timeout)
             if invocation.flags.bool("auto-compact") {
                 invocation.console.line("Compacting with revision \(response.header.revision)")
@@ -162,22 +162,22 @@ extension V3 {
                     $0.revision = response.header.revision
                     $0.physical = true
                 }
-                _ = try await gateway.call(.compact, request, timeout: timeout)
+                _ = try await client.call(.compact, request, timeout: timeout)
                 invocation.console.line("Compacted with revision \(response.header.revision)")
             }
             guard invocation.flags.bool("auto-defrag") else { return }
-            for endpoint in gateway.endpoints {
+            for endpoint in client.endpoints {
                 invocation.console.line("Defragmenting \(GoFormat.quoted(endpoint.text))")
-                _ = try await gateway.at(endpoint).call(.defragment, timeout: timeout)
+                _ = try await client.at(endpoint).call(.defragment, timeout: timeout)
                 invocation.console.line("Defragmented \(GoFormat.quoted(endpoint.text))")
             }
         }
 
         /// Returns the resident memory of the first endpoint's process, in bytes.
-        private static func residentMemory(_ gateway: Gateway, _ phase: String) async throws -> Double {
+        private static func residentMemory(_ client: Client, _ phase: String) async throws -> Double {
             let name = "process_resident_memory_bytes"
-            if let endpoint = gateway.endpoints.first,
-                let response = try? await gateway.http.response(
+            if let endpoint = client.endpoints.first,
+                let response = try? await client.http.response(
                     to: HTTPClientRequest(method: "GET", url: endpoint.url.with(target: "/metrics"))),
                 let line = String(decoding: response.body, as: UTF8.self).split(separator: "\n").first(where: {
                     $0.hasPrefix(name)

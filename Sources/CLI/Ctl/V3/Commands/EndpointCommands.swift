@@ -14,20 +14,20 @@ extension V3 {
         }
 
         @Sendable static func health(_ invocation: Invocation) async throws {
-            let gateway = try await invocation.selectedEndpoints()
+            let client = try await invocation.selectedEndpoints()
             var results: [Health] = []
-            for endpoint in gateway.endpoints {
+            for endpoint in client.endpoints {
                 let start = ContinuousClock.now
                 var error: String?
                 do {
                     // The key is arbitrary: any response, even "permission denied", shows that the member is healthy.
-                    _ = try await gateway.at(endpoint).call(.range, .with { $0.key = Data("health".utf8) })
+                    _ = try await client.at(endpoint).call(.range, .with { $0.key = Data("health".utf8) })
                 } catch CallError.rejected(_, "etcdserver: permission denied") {
                 } catch let failure as CallError {
                     error = failure.description
                 }
                 let took = GoFormat.duration(start.duration(to: .now))
-                if error == nil { error = try await alarmError(gateway.at(endpoint)) }
+                if error == nil { error = try await alarmError(client.at(endpoint)) }
                 results.append(Health(endpoint: endpoint.text, took: took, error: error))
             }
             try printHealth(results, invocation)
@@ -35,9 +35,9 @@ extension V3 {
         }
 
         /// Nil if the cluster has no alarm, or if this user may not know.
-        private static func alarmError(_ gateway: Gateway) async throws -> String? {
+        private static func alarmError(_ client: Client) async throws -> String? {
             do {
-                let alarms = try await gateway.call(.alarm).alarms
+                let alarms = try await client.call(.alarm).alarms
                 return alarms.isEmpty
                     ? nil : "Active Alarm(s): " + alarms.map { MaintenanceCommands.name(of: $0.alarm) + " " }.joined()
             } catch CallError.rejected(_, "etcdserver: permission denied") {
@@ -170,12 +170,12 @@ extension V3 {
         private static func callEachEndpoint<Request, Response>(
             _ invocation: Invocation, _ method: Method<Request, Response>, _ request: Request = Request(), subject: String
         ) async throws -> ([(String, Response)], CallError?) {
-            let gateway = try await invocation.selectedEndpoints()
+            let client = try await invocation.selectedEndpoints()
             var responses: [(String, Response)] = []
             var lastError: CallError?
-            for endpoint in gateway.endpoints {
+            for endpoint in client.endpoints {
                 do {
-                    responses.append((endpoint.text, try await gateway.at(endpoint).call(method, request)))
+                    responses.append((endpoint.text, try await client.at(endpoint).call(method, request)))
                 } catch let failure as CallError {
                     lastError = failure
                     invocation.console.errorLine("Failed to get the \(subject) of endpoint \(endpoint.text) (\(failure))")
@@ -193,19 +193,19 @@ extension V3 {
 
 extension V3.Invocation {
     /// Returns a client for the configured endpoints or, with `--cluster`, for those that the members publish.
-    func selectedEndpoints() async throws -> V3.Gateway {
-        let gateway = try await connect()
-        guard flags.bool("cluster") else { return gateway }
+    func selectedEndpoints() async throws -> V3.Client {
+        let client = try await connect()
+        guard flags.bool("cluster") else { return client }
         let members: Etcdserverpb_MemberListResponse
         do {
-            members = try await gateway.call(.memberList)
+            members = try await client.call(.memberList)
         } catch let failure as V3.CallError {
             throw CommandError(v3: "failed to fetch endpoints from etcd cluster member list: \(failure)")
         }
         let urls = members.members.flatMap { $0.clientUrls }
-        var clusterGateway = self.gateway(
+        var clusterClient = self.client(
             try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
-        clusterGateway.token = gateway.token
-        return clusterGateway
+        clusterClient.token = client.token
+        return clusterClient
     }
 }

@@ -75,10 +75,10 @@ extension V3 {
         @Sendable static func keepAlive(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("lease keep-alive command needs lease ID as argument") }
             let id = try id(invocation)
-            let gateway = try await invocation.connect()
+            let client = try await invocation.connect()
             while true {
                 let response = try await withConnectionErrorStatus {
-                    try await gateway.call(.leaseKeepAlive, .with { $0.id = id })
+                    try await client.call(.leaseKeepAlive, .with { $0.id = id })
                 }
                 let seconds = response.ttl
                 guard seconds > 0 else {

@@ -15,8 +15,8 @@ extension V3 {
                     v3: "lock takes a lock name argument and an optional command to execute", status: CommandError.badUsage)
             }
             let program = Array(invocation.arguments.dropFirst())
-            let (gateway, context) = (try await invocation.connect(), invocation.context)
-            let session = try await Session(gateway, seconds: invocation.flags.int("ttl"))
+            let (client, context) = (try await invocation.connect(), invocation.context)
+            let session = try await Session(client, seconds: invocation.flags.int("ttl"))
             do {
                 let outcome = try await V3.race(
                     {
@@ -38,7 +38,7 @@ extension V3 {
                 case .expired: throw CommandError(v3: "session expired")
                 }
                 guard program.isEmpty else { return try await runHoldingLock(session, key, revision, program, invocation) }
-                let pair = try await gateway.call(.range, KeyRange(key: key).rangeRequest)
+                let pair = try await client.call(.range, KeyRange(key: key).rangeRequest)
                 guard !pair.kvs.isEmpty else { throw CommandError(v3: "lock lost on init") }
                 try invocation.printer.print(range: pair)
                 try await session.hold(untilInterrupted: context, orFailWith: "session expired")
@@ -82,17 +82,17 @@ extension V3 {
             }
             guard arguments.count == 2 || listens else { throw usageError("no proposal argument but -l not set") }
             guard arguments.count == 1 || !listens else { throw usageError("proposal given but -l is set") }
-            let gateway = try await invocation.connect()
+            let client = try await invocation.connect()
             if listens {
-                try await observe(arguments[0], gateway, invocation)
+                try await observe(arguments[0], client, invocation)
             } else {
-                try await campaign(arguments, gateway, invocation)
+                try await campaign(arguments, client, invocation)
             }
         }
 
-        private static func campaign(_ arguments: [String], _ gateway: Gateway, _ invocation: Invocation) async throws {
+        private static func campaign(_ arguments: [String], _ client: Client, _ invocation: Invocation) async throws {
             let context = invocation.context
-            let session = try await Session(gateway, seconds: sessionSeconds)
+            let session = try await Session(client, seconds: sessionSeconds)
             do {
                 let key: [UInt8]? = try await V3.race(
                     {
@@ -104,7 +104,7 @@ extension V3 {
                         return nil
                     }, { try await session.acquire(arguments[0], value: Array(arguments[1].utf8)).key })
                 guard let key else { throw CommandError(v3: "context canceled") }
-                try invocation.printer.print(range: await gateway.call(.range, KeyRange(key: key).rangeRequest))
+                try invocation.printer.print(range: await client.call(.range, KeyRange(key: key).rangeRequest))
                 try await session.hold(untilInterrupted: context, orFailWith: "elect: session expired")
             } catch {
                 try? await session.close()
@@ -112,24 +112,24 @@ extension V3 {
             }
         }
 
-        private static func observe(_ name: String, _ gateway: Gateway, _ invocation: Invocation) async throws {
+        private static func observe(_ name: String, _ client: Client, _ invocation: Invocation) async throws {
             let context = invocation.context
             try await V3.race(
                 { await context.waitForInterrupt() },
-                { try await printLeaderChanges(Array("\(name)/".utf8), gateway, invocation) })
+                { try await printLeaderChanges(Array("\(name)/".utf8), client, invocation) })
         }
 
         /// Prints each new leader, and each update of the leader's value.
-        private static func printLeaderChanges(_ prefix: [UInt8], _ gateway: Gateway, _ invocation: Invocation) async throws {
+        private static func printLeaderChanges(_ prefix: [UInt8], _ client: Client, _ invocation: Invocation) async throws {
             while true {
                 var request = KeyRange.prefix(prefix).rangeRequest
                 request.sortTarget = .create
                 request.sortOrder = .ascend
                 request.limit = 1
-                let response = try await gateway.call(.range, request)
+                let response = try await client.call(.range, request)
                 let next = Watch.revision(after: response.header.revision)
                 guard let leader = response.kvs.first else {
-                    var arrival = Watch(gateway: gateway, range: .prefix(prefix), revision: next)
+                    var arrival = Watch(client: client, range: .prefix(prefix), revision: next)
                     try await arrival.run { message in
                         !message.events.contains { $0.type == .put } && !message.canceled
                     }
@@ -141,7 +141,7 @@ extension V3 {
                     $0.count = response.count
                 }
                 try invocation.printer.print(range: current)
-                var watch = Watch(gateway: gateway, range: KeyRange(key: Array(leader.key)), revision: next)
+                var watch = Watch(client: client, range: KeyRange(key: Array(leader.key)), revision: next)
                 try await watch.run { message in
                     for event in message.events {
                         guard event.type == .put else { return false }

@@ -19,16 +19,16 @@ extension V3 {
         /// Disarms the alarms one at a time, because the API cannot disarm all at once.
         @Sendable static func disarm(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw usageError("alarm disarm command accepts no arguments") }
-            let gateway = try await invocation.connect()
+            let client = try await invocation.connect()
             // As in etcd's client, the merged response has no header.
             var disarmed = Etcdserverpb_AlarmResponse()
-            for alarm in try await gateway.call(.alarm).alarms {
+            for alarm in try await client.call(.alarm).alarms {
                 let request = Etcdserverpb_AlarmRequest.with {
                     $0.action = .deactivate
                     $0.memberID = alarm.memberID
                     $0.alarm = alarm.alarm
                 }
-                disarmed.alarms += try await gateway.call(.alarm, request).alarms
+                disarmed.alarms += try await client.call(.alarm, request).alarms
             }
             try printAlarms(disarmed, invocation)
         }
@@ -55,12 +55,12 @@ extension V3 {
 
         @Sendable static func defragment(_ invocation: Invocation) async throws {
             guard invocation.flags.string("data-dir").isEmpty else { return try await OfflineCommands.defragment(invocation) }
-            let gateway = try await invocation.selectedEndpoints()
+            let client = try await invocation.selectedEndpoints()
             var hasFailed = false
-            for endpoint in gateway.endpoints {
+            for endpoint in client.endpoints {
                 do {
                     let start = ContinuousClock.now
-                    _ = try await gateway.at(endpoint).call(.defragment)
+                    _ = try await client.at(endpoint).call(.defragment)
                     let took =
                         invocation.options.release.hasNewColumns ? ". took \(GoFormat.duration(start.duration(to: .now)))" : ""
                     invocation.console.line("Finished defragmenting etcd member[\(endpoint.text)]\(took)")
@@ -75,9 +75,9 @@ extension V3 {
         @Sendable static func moveLeader(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw usageError("move-leader command needs 1 argument") }
             let target = try GoNumber.unsigned(invocation.arguments[0], radix: 16).get(usageError)
-            let gateway = try await invocation.connect()
-            for endpoint in gateway.endpoints {
-                let member = gateway.at(endpoint)
+            let client = try await invocation.connect()
+            for endpoint in client.endpoints {
+                let member = client.at(endpoint)
                 let status = try await member.call(.status)
                 let leader = status.leader
                 guard leader == status.header.memberID else { continue }
@@ -87,7 +87,7 @@ extension V3 {
                     simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") },
                     fields: nil)
             }
-            throw usageError("no leader endpoint given at [\(gateway.endpoints.map(\.text).joined(separator: " "))]")
+            throw usageError("no leader endpoint given at [\(client.endpoints.map(\.text).joined(separator: " "))]")
         }
 
         private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }

@@ -20,7 +20,7 @@ extension V3 {
                 certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
                 requiresTLS: !flags.bool("dest-insecure-transport"))
             let destination = try await invocation.authenticated(
-                invocation.gateway([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls),
+                invocation.client([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls),
                 as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
             let prefix = Array(flags.string("prefix").utf8)
             let mirror = MirrorSync(
@@ -39,14 +39,14 @@ extension V3 {
         }
 
         private final class MirrorSync: Sendable {
-            let source: Gateway
-            let destination: Gateway
+            let source: Client
+            let destination: Client
             let prefix: [UInt8]
             let newPrefix: [UInt8]
             let maxOperations: Int
             let count = Atomic<Int>(0)
 
-            init(source: Gateway, destination: Gateway, prefix: [UInt8], newPrefix: [UInt8], maxOperations: Int) {
+            init(source: Client, destination: Client, prefix: [UInt8], newPrefix: [UInt8], maxOperations: Int) {
                 self.source = source
                 self.destination = destination
                 self.prefix = prefix
@@ -57,7 +57,7 @@ extension V3 {
             /// - Parameter start: The first revision to replicate; up to 1 copies the current keys instead.
             func run(from start: Int64) async throws {
                 let revision = start > 1 ? start - 1 : try await copy()
-                var watch = Watch(gateway: source, range: .prefix(prefix), revision: Watch.revision(after: revision))
+                var watch = Watch(client: source, range: .prefix(prefix), revision: Watch.revision(after: revision))
                 try await watch.run { message in
                     guard !message.canceled else { throw CommandError(v3: Watch.reason(ofCancellation: message)) }
                     try await apply(message.events)

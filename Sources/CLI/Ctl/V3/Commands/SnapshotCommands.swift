@@ -19,11 +19,11 @@ extension V3 {
         @Sendable static func save(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot save expects one argument") }
             let path = invocation.arguments[0]
-            let gateway = try await invocation.connect()
-            guard gateway.endpoints.count == 1 else {
+            let client = try await invocation.connect()
+            guard client.endpoints.count == 1 else {
                 throw CommandError(
                     v3:
-                        "snapshot must be requested to one selected node, not multiple [\(gateway.endpoints.map(\.text).joined(separator: " "))]",
+                        "snapshot must be requested to one selected node, not multiple [\(client.endpoints.map(\.text).joined(separator: " "))]",
                     status: CommandError.interrupted)
             }
             let options = invocation.options
@@ -32,7 +32,7 @@ extension V3 {
                 var (remainingBytes, received): (UInt64?, UInt64) = (nil, 0)
                 let progress = invocation.console.progress("waiting for the server's copy")
                 defer { withExtendedLifetime(progress) {} }
-                try await gateway.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil)
+                try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil)
                 {
                     chunk in
                     try target.append(Array(chunk.blob))

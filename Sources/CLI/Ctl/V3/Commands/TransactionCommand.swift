@@ -10,7 +10,7 @@ extension V3 {
             guard invocation.arguments.isEmpty else {
                 throw CommandError(v3: "txn command does not accept argument", status: CommandError.badUsage)
             }
-            let gateway = try await invocation.connect()
+            let client = try await invocation.connect()
             func readSection<Item>(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Item) throws -> [Item] {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
                 var items: [Item] = []
@@ -25,7 +25,7 @@ extension V3 {
             request.compare = try readSection("compares:", comparison)
             request.success = try readSection("success requests (get, put, del):", operation)
             request.failure = try readSection("failure requests (get, put, del):", operation)
-            let response = try await gateway.call(.transaction, request)
+            let response = try await client.call(.transaction, request)
             try invocation.printer.print(transaction: response)
         }
 

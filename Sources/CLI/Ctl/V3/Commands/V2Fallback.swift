@@ -17,21 +17,21 @@ extension V3 {
         }
 
         /// Prints the v2 value. Returns false if there is none, or if the v2 API is off or denies access.
-        func printValue(from gateway: Gateway, as user: Credentials?) async throws -> Bool {
+        func printValue(from client: Client, as user: Credentials?) async throws -> Bool {
             var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
             if let user {
                 headers.append("Authorization", "Basic " + Data("\(user.name):\(user.password)".utf8).base64EncodedString())
             }
             // Without `quorum`, as the v2 command reads, and so that a missing v3 key costs no second round of consensus.
             let request = ClusterRequest.get(key, sorted: false, quorum: false)
-            let deadline = ContinuousClock.now + gateway.callTimeout
-            for endpoint in gateway.endpoints where ContinuousClock.now < deadline {
+            let deadline = ContinuousClock.now + client.callTimeout
+            for endpoint in client.endpoints where ContinuousClock.now < deadline {
                 let url = endpoint.url.with(target: request.target(below: endpoint.url.target))
                 let deadlines = HTTPClientDeadlines(
-                    connect: gateway.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
+                    connect: client.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
                 let response: HTTPClientResponse
                 do {
-                    response = try await gateway.http.response(
+                    response = try await client.http.response(
                         to: HTTPClientRequest(method: "GET", url: url, headers: headers, deadlines: deadlines))
                 } catch is HTTPClientError { continue }
                 guard let node = try? KeyResponse(response).node, !node.isDirectory else { return false }

@@ -6,18 +6,18 @@ extension V3 {
     enum AuthCommands {
         @Sendable static func enable(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else { throw usageError("auth enable command does not accept any arguments") }
-            let gateway = try await invocation.connect()
+            let client = try await invocation.connect()
             do {
-                _ = try await gateway.call(.authEnable)
+                _ = try await client.call(.authEnable)
             } catch CallError.rejected(_, "etcdserver: root user does not have root role") {
                 // The root user exists but lacks the root role, so create and grant it.
-                _ = try await gateway.call(.roleAdd, .with { $0.name = "root" })
+                _ = try await client.call(.roleAdd, .with { $0.name = "root" })
                 let grant = Etcdserverpb_AuthUserGrantRoleRequest.with {
                     $0.user = "root"
                     $0.role = "root"
                 }
-                _ = try await gateway.call(.userGrantRole, grant)
-                _ = try await gateway.call(.authEnable)
+                _ = try await client.call(.userGrantRole, grant)
+                _ = try await client.call(.authEnable)
             }
             invocation.console.line("Authentication Enabled")
         }
@@ -78,8 +78,8 @@ extension V3 {
 
         @Sendable static func get(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user get command requires user name as its argument")
-            let gateway = try await invocation.connect()
-            let response = try await gateway.call(.userGet, .with { $0.name = name })
+            let client = try await invocation.connect()
+            let response = try await client.call(.userGet, .with { $0.name = name })
             guard invocation.flags.bool("detail") else {
                 return try invocation.printer.print(
                     response,
@@ -89,7 +89,7 @@ extension V3 {
             for role in response.roles {
                 invocation.console.line("")
                 try invocation.printer.print(
-                    role: role, await gateway.call(.roleGet, .with { $0.role = role }))
+                    role: role, await client.call(.roleGet, .with { $0.role = role }))
             }
         }
 

@@ -11,18 +11,18 @@ extension V3 {
             let request = try rangeRequest(flags, invocation.operands)
             let fallback = V2Fallback(invocation)
             // `set` also tries port 4001, which etcd used before version 2.
-            let gateway = try await invocation.unauthenticatedGateway(moreDefaults: fallback == nil ? [] : ["127.0.0.1:4001"])
+            let client = try await invocation.unauthenticatedClient(moreDefaults: fallback == nil ? [] : ["127.0.0.1:4001"])
             let user = try invocation.credentials()
             let response: Etcdserverpb_RangeResponse
             do {
-                response = try await invocation.authenticated(gateway, as: user).call(.range, request)
+                response = try await invocation.authenticated(client, as: user).call(.range, request)
             } catch CallError.invalidResponse(let reason) {
                 // The server may have only the v2 API.
-                guard try await fallback?.printValue(from: gateway, as: user) != true else { return }
+                guard try await fallback?.printValue(from: client, as: user) != true else { return }
                 throw CallError.invalidResponse(reason)
             }
             // The v2 command ignores a second operand, which is the end of a range here.
-            if response.kvs.isEmpty, try await fallback?.printValue(from: gateway, as: user) == true { return }
+            if response.kvs.isEmpty, try await fallback?.printValue(from: client, as: user) == true { return }
             var printer = invocation.printer
             if flags.bool("print-value-only") {
                 guard printer.format == .simple else {

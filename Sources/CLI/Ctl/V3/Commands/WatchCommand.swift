@@ -88,14 +88,14 @@ extension V3 {
                 throw usageError("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
             }
             if invocation.flags.bool("interactive") { return try await runInteractively(invocation) }
-            var job = try makeJob(invocation.words, invocation.operands, environment, gateway: await invocation.connect())
+            var job = try makeJob(invocation.words, invocation.operands, environment, client: await invocation.connect())
             try await job.run(invocation)
             throw CommandError(v3: "watch is canceled by the server", status: CommandError.interrupted)
         }
 
         /// - Parameter operands: The operands of `words`, as bytes.
         static func makeJob(
-            _ words: ParsedWords, _ operands: [[UInt8]], _ environment: [String: String], gateway: Gateway
+            _ words: ParsedWords, _ operands: [[UInt8]], _ environment: [String: String], client: Client
         ) throws(CommandError) -> WatchJob {
             var keys = Array(operands.prefix(words.operandsBeforeDashes ?? operands.count))
             let program = Array(words.flags.arguments.dropFirst(keys.count))
@@ -112,7 +112,7 @@ extension V3 {
             let range = isPrefix ? KeyRange.prefix(key) : KeyRange(key: key, end: keys.count == 2 ? keys[1] : [])
             return WatchJob(
                 watch: Watch(
-                    gateway: gateway, range: range, includesPrevious: words.flags.bool("prev-kv"),
+                    client: client, range: range, includesPrevious: words.flags.bool("prev-kv"),
                     reportsProgress: words.flags.bool("progress-notify"),
                     revision: max(words.flags.int("rev"), 0)),
                 program: program)
@@ -120,7 +120,7 @@ extension V3 {
 
         /// Reads commands from stdin: `watch` with its flags, and `progress`, which applies to every watch.
         private static func runInteractively(_ invocation: Invocation) async throws {
-            let gateway = try await invocation.connect()
+            let client = try await invocation.connect()
             let console = invocation.console
             var running: [BackgroundWatch] = []
             defer { for watch in running { watch.cancel() } }
@@ -139,14 +139,14 @@ extension V3 {
                         console.errorLine("Invalid command \(line) (command type or key is not provided)")
                         continue
                     }
-                    running.append(BackgroundWatch(try makeJob(words, invocation, gateway), invocation))
+                    running.append(BackgroundWatch(try makeJob(words, invocation, client), invocation))
                 case "progress": for index in running.indices { await running[index].requestProgress() }
                 default: console.errorLine("Invalid command \(line) (only support watch)")
                 }
             }
         }
 
-        private static func makeJob(_ words: [[UInt8]], _ invocation: Invocation, _ gateway: Gateway) throws(CommandError)
+        private static func makeJob(_ words: [[UInt8]], _ invocation: Invocation, _ client: Client) throws(CommandError)
             -> WatchJob
         {
             let parsed: ParsedWords
@@ -157,7 +157,7 @@ extension V3 {
                 throw usageError(error.text)
             }
             return try makeJob(
-                parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, gateway: gateway)
+                parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, client: client)
         }
 
         private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }

@@ -1,0 +1,71 @@
+import HTTPTransport
+import NIOCore
+
+/// The request and the unread response of one call of `GRPCClient`. Confined to the event loop.
+final class GRPCClientCall {
+    /// Nil once the call has ended.
+    weak var connection: GRPCClientConnection?
+    let fields: [PlainField]
+    let halfCloses: Bool
+    var unsent = ByteBuffer()
+
+    private let maxMessageBytes: Int
+    private var received = ByteBuffer()
+    private var outcome: Result<Void, any Error>?
+    private var reader: EventLoopPromise<[UInt8]?>?
+
+    init(_ url: HTTPURL, _ metadata: HTTPClientHeaders, _ messages: [[UInt8]], halfCloses: Bool, maxMessageBytes: Int) {
+        (self.halfCloses, self.maxMessageBytes) = (halfCloses, maxMessageBytes)
+        let head: [PlainField] = [
+            (":method", "POST"), (":scheme", url.isEncrypted ? "https" : "http"), (":authority", url.hostHeader),
+            (":path", url.target), ("te", "trailers"), ("content-type", "application/grpc"),
+        ]
+        fields = head + metadata.fields
+        for message in messages {
+            unsent.writeMessagePrefix(message.count)
+            unsent.writeBytes(message)
+        }
+    }
+
+    /// False while the consumer lags, which applies backpressure to the server.
+    var wantsInput: Bool { reader != nil || received.readableBytes < 64 << 10 }
+
+    /// Returns the next response message, or nil after the status OK.
+    func nextMessage(on loop: any EventLoop) -> EventLoopFuture<[UInt8]?> {
+        let promise = loop.makePromise(of: [UInt8]?.self)
+        reader = promise
+        deliver()
+        connection?.readIfWanted()
+        return promise.futureResult
+    }
+
+    func receive(_ bytes: ByteBuffer) {
+        received.discardReadBytes()
+        received.writeImmutableBuffer(bytes)
+        deliver()
+    }
+
+    /// Ends the call. The consumer still gets the messages that have arrived.
+    func end(_ outcome: Result<Void, any Error>) {
+        (self.outcome, connection) = (outcome, nil)
+        deliver()
+    }
+
+    private func deliver() {
+        guard let reader = reader.take() else { return }
+        var rest = received
+        if let (flag, length) = rest.readMultipleIntegers(as: (UInt8, UInt32).self) {
+            guard flag == 0, length <= maxMessageBytes else { return reader.fail(GRPCClient.Failure.invalidResponse) }
+            if let message = rest.readBytes(length: Int(length)) {
+                received = rest
+                return reader.succeed(message)
+            }
+        }
+        switch outcome {
+        case nil: self.reader = reader
+        case .failure(let error): reader.fail(error)
+        case .success where received.readableBytes > 0: reader.fail(GRPCClient.Failure.invalidResponse)
+        case .success: reader.succeed(nil)
+        }
+    }
+}
