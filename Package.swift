@@ -223,7 +223,11 @@ let targets: [Target] = [
             "Codec",
         ]),
     tests(
-        "CtlTests", ["GoCompat", "TestCertificates", "Ctl", "Discovery", "EtcdProto", "GRPCTransport", "History", "HTTPTransport", "TLS", protobuf] + nio + [nioHTTP]),
+        "CtlTests",
+        [
+            "GoCompat", "TestCertificates", "Ctl", "Discovery", "EtcdProto", "GRPCTransport", "History", "HTTPTransport", "TLS",
+            protobuf,
+        ] + nio + [nioHTTP]),
     tests(
         "EndToEndTests",
         [

@@ -79,7 +79,8 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
             case .bytes(let bytes): call.send(ByteBuffer(bytes: bytes))
             case .messages(let lines):
                 for line in lines.split(separator: "\n") {
-                    let bytes: [UInt8]? = try? Self.responseTypes[request.method]?.init(jsonString: String(line)).serializedBytes()
+                    let bytes: [UInt8]? = try? Self.responseTypes[request.method]?.init(jsonString: String(line))
+                        .serializedBytes()
                     #expect(bytes != nil, "\(line) is no response to \(request.method)")
                     call.send(ByteBuffer(bytes: bytes ?? []))
                 }

@@ -1,7 +1,7 @@
 import EtcdProto
-import SwiftProtobuf
 import Foundation
 import GoCompat
+import SwiftProtobuf
 import Testing
 
 @testable import Ctl
@@ -137,7 +137,8 @@ struct V3CommandTests {
             #expect(outcome.out == "PUT\nfoo\nbar\n")
             #expect(outcome.status == 5 && outcome.err.hasSuffix("Error: watch is canceled by the server\n"), "\(outcome)")
             #expect(outcome.err.contains("watch was canceled (etcdserver: mvcc: required revision has been compacted)"))
-            #expect(try Etcdserverpb_WatchRequest(serializedBytes: server.requests[1].bytes).createRequest.startRevision == 8)
+            let resumed = try Etcdserverpb_WatchRequest(serializedBytes: server.requests[1].bytes)
+            #expect(resumed.createRequest.startRevision == 8)
         }
     }
 

@@ -51,7 +51,9 @@ struct ClientConnectionTests {
         #expect(mayRepeat() == (lastStream == 0))
     }
 
-    @Test(arguments: [FrameErrorCode.refusedStream, .cancel]) func resetCallMayBeRepeatedOnlyIfRefused(code: FrameErrorCode) throws {
+    @Test(arguments: [FrameErrorCode.refusedStream, .cancel]) func resetCallMayBeRepeatedOnlyIfRefused(code: FrameErrorCode)
+        throws
+    {
         try send(FrameType.settings)
         try send(FrameType.reset, stream: 1, ByteBuffer(integer: code.rawValue))
         #expect(mayRepeat() == (code == .refusedStream))

@@ -78,7 +78,8 @@ package struct GRPCClient: Sendable {
                 connections.value = connections.value.filter(\.isOpen) + [connection]
                 return NIOLoopBound(connection, eventLoop: loop)
             }.flatMapErrorThrowing { error in
-                throw NIODeadline.now() < deadline ? HTTPClientError(dialling: error, to: url) : .timedOut(.total, address: url.hostHeader)
+                throw NIODeadline.now() < deadline
+                    ? HTTPClientError(dialling: error, to: url) : .timedOut(.total, address: url.hostHeader)
             }
     }
 }

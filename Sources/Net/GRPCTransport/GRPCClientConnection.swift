@@ -175,7 +175,8 @@ final class GRPCClientConnection: ChannelDuplexHandler {
             }
         case FrameType.reset where header.stream == stream:
             let isRefused = payload.readInteger() == FrameErrorCode.refusedStream.rawValue
-            throw isRefused ? unprocessed("the server refused the stream") : .connectionBroken(reason: "the server reset the stream")
+            throw isRefused
+                ? unprocessed("the server refused the stream") : .connectionBroken(reason: "the server reset the stream")
         case FrameType.goAway:
             // The server still finishes the streams up to the one that it names (RFC 9113 §6.8).
             lastStream = min(payload.readInteger() ?? 0, stream)
@@ -209,7 +210,8 @@ final class GRPCClientConnection: ChannelDuplexHandler {
         func field(_ name: String) -> String { decoder.fields.first { $0.name == name }?.value ?? "" }
         if state == .awaitingHead, case let status = Int(field(":status")) ?? 0, status != 200 {
             // A proxy cannot reach its server, which gRPC reports as UNAVAILABLE.
-            throw (502...504).contains(status) ? .status(code: 14, message: "a proxy returned HTTP \(status)") : .httpStatus(status)
+            throw (502...504).contains(status)
+                ? .status(code: 14, message: "a proxy returned HTTP \(status)") : .httpStatus(status)
         }
         state = .inBody
         guard endsWithHeaders else { return }

@@ -82,7 +82,8 @@ package final class TLSPolicy: Sendable {
     ///   - host: A name or an IP address; nil for a Unix domain socket, which is verified as `localhost`.
     ///   - protocols: Offered in ALPN.
     @discardableResult
-    package func addClientHandlers(to pipeline: ChannelPipeline.SynchronousOperations, host: String?, protocols: [String] = []) throws
+    package func addClientHandlers(to pipeline: ChannelPipeline.SynchronousOperations, host: String?, protocols: [String] = [])
+        throws
         -> NIOSSLClientHandler
     {
         // The zone of an IPv6 address is not part of a certificate's names.

@@ -35,7 +35,7 @@ extension HTTPClient {
             switch url.address {
             case .host(let host, let port):
                 (localAddress.map(bootstrap.bind) ?? bootstrap)
-.channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(HostAddresses(host, on: eventLoop))
+                    .channelOption(.tcpOption(.tcp_nodelay), value: 1).resolver(HostAddresses(host, on: eventLoop))
                     .connect(host: host, port: port)
             case .unixSocket(let path): bootstrap.connect(unixDomainSocketPath: path)
             }

@@ -125,7 +125,8 @@ extension HTTPClientError {
         case _ where TLSErrorText.isUncleanShutdown(error): self = .closedEarly(headReceived: headReceived)
         case let error as HTTPParserError: self = .malformed(reason: String(describing: error))
         case let error as IOError: self = .connectionBroken(reason: "read: \(Self.text(ofErrno: error.errnoCode))")
-        default: self = TLSErrorText.text(error).map { .connectionBroken(reason: $0) } ?? .malformed(reason: String(describing: error))
+        default:
+            self = TLSErrorText.text(error).map { .connectionBroken(reason: $0) } ?? .malformed(reason: String(describing: error))
         }
     }
 

@@ -28,7 +28,9 @@ extension V3.Method {
     static var compact: V3.Method<Etcdserverpb_CompactionRequest, Etcdserverpb_CompactionResponse> {
         .init(path: "KV/Compact")
     }
-    static var watch: V3.Method<Etcdserverpb_WatchRequest, Etcdserverpb_WatchResponse> { .init(path: "Watch/Watch", isWatch: true) }
+    static var watch: V3.Method<Etcdserverpb_WatchRequest, Etcdserverpb_WatchResponse> {
+        .init(path: "Watch/Watch", isWatch: true)
+    }
 
     static var leaseGrant: V3.Method<Etcdserverpb_LeaseGrantRequest, Etcdserverpb_LeaseGrantResponse> {
         .init(path: "Lease/LeaseGrant")

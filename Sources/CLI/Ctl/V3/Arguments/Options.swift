@@ -1,7 +1,7 @@
 import Discovery
 import EtcdProto
-import GoCompat
 import GRPCTransport
+import GoCompat
 import HTTPTransport
 import NIOPosix
 import SwiftProtobuf
@@ -187,7 +187,7 @@ extension V3 {
             let console = console
             return Client(
                 endpoints: endpoints, grpc: GRPCClient(http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes),
- dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
+                dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
                 logFailover: { console.errorLine($0) })
         }
 

@@ -32,8 +32,7 @@ extension V3 {
                 var (remainingBytes, received): (UInt64?, UInt64) = (nil, 0)
                 let progress = invocation.console.progress("waiting for the server's copy")
                 defer { withExtendedLifetime(progress) {} }
-                try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil)
-                {
+                try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
                     chunk in
                     try target.append(Array(chunk.blob))
                     remainingBytes = chunk.remainingBytes
