@@ -2,7 +2,7 @@ import Fairness
 
 /// Two levels of `FairQueue`: hosts take turns, and so do the connections of each host. A host gains nothing from more
 /// connections, and one connection cannot starve the other clients behind the same address.
-struct ClientQueue<Element: Sendable>: Sendable {
+package struct ClientQueue<Element: Sendable>: Sendable {
     typealias Host = ArraySlice<UInt8>
     typealias Connections = FairQueue<[UInt8], UInt64>
 
@@ -11,13 +11,17 @@ struct ClientQueue<Element: Sendable>: Sendable {
     private var entries: [UInt64: (host: Host, ticket: Connections.Ticket, element: Element)] = [:]
     private var lastNumber: UInt64 = 0
 
-    var count: Int { entries.count }
+    package init() {}
+
+    package var count: Int { entries.count }
+    /// The element that `popFirst` would return.
+    package var first: Element? { turns.first.flatMap { hosts[$0]?.numbers.first }.flatMap { entries[$0]?.element } }
 
     /// - Parameter address: `host:port`.
     static func host(of address: [UInt8]) -> Host { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.count)] }
 
     /// Returns a number for `remove`.
-    mutating func append(_ element: Element, from address: [UInt8]) -> UInt64 {
+    package mutating func append(_ element: Element, from address: [UInt8]) -> UInt64 {
         let host = Self.host(of: address)
         var queue = hosts.removeValue(forKey: host) ?? (turns.append(host, from: host), Connections())
         lastNumber += 1
@@ -26,7 +30,7 @@ struct ClientQueue<Element: Sendable>: Sendable {
         return lastNumber
     }
 
-    mutating func popFirst() -> Element? {
+    package mutating func popFirst() -> Element? {
         guard let host = turns.popFirst() else { return nil }
         let turn = turns.append(host, from: host)
         hosts[host]?.turn = turn
@@ -38,7 +42,7 @@ struct ClientQueue<Element: Sendable>: Sendable {
         return remove(number)
     }
 
-    mutating func remove(_ number: UInt64) -> Element? {
+    package mutating func remove(_ number: UInt64) -> Element? {
         guard let (host, ticket, element) = entries.removeValue(forKey: number) else { return nil }
         hosts[host]?.numbers.remove(ticket)
         if hosts[host]?.numbers.isEmpty == true, let queue = hosts.removeValue(forKey: host) { turns.remove(queue.turn) }

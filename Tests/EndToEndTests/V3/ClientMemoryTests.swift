@@ -7,7 +7,7 @@ struct ClientMemoryTests {
     @Test(arguments: [false, true])
     func transactionWithHugeResponseIsRejected(writes: Bool) throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"))
+        let server = try Server(testDir("data"), flags: ["--memory-budget", "\(128 << 20)"])
         let client = V3JSONClient(port: server.port)
         #expect(try client.put("a", String(repeating: "x", count: 1_000_000)) != nil)
         let ranges = Array(repeating: #"{"request_range":{"key":"YQ=="}}"#, count: 16).joined(separator: ",")

@@ -119,7 +119,7 @@ struct V3LargeDeletionTests {
     @Test("Once stalled watchers have filled the memory budget, the next one is served only after some of them are closed")
     func stalledWatchersDoNotExceedTheBudget() throws {
         let testDir = try TestDirectory()
-        let environment = Self.environment.merging(["ETCD_MEMORY_BUDGET": "\(24 << 20)"]) { one, _ in one }
+        let environment = Self.environment.merging(["ETCD_MEMORY_BUDGET": "\(48 << 20)"]) { one, _ in one }
         let server = try Server(testDir("data"), flags: ["--io-threads", "1"], environment: environment)
         let client = V3JSONClient(port: server.port)
         for key in keys.prefix(200) { _ = try #require(try client.put(key, String(repeating: "v", count: 50_000))) }

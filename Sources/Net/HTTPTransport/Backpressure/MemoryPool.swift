@@ -1,4 +1,4 @@
-import Fairness
+import Background
 import NIOConcurrencyHelpers
 import Synchronization
 
@@ -26,8 +26,8 @@ package final class MemoryPool: Sendable {
         var grantedBytes = 0
         /// Claims of reservations that already hold memory. They come first, because finishing them frees it.
         var growing: [Claim] = []
-        var waiting = FairQueue<[UInt8], Claim>()
-        var tickets: [ObjectIdentifier: FairQueue<[UInt8], Claim>.Ticket] = [:]
+        var waiting = ClientQueue<Claim>()
+        var tickets: [ObjectIdentifier: UInt64] = [:]
         /// The one reservation that may exceed the share. Otherwise those that grow could wait for each other forever.
         var overdrawing: ObjectIdentifier?
 
@@ -78,15 +78,15 @@ package final class MemoryPool: Sendable {
     /// - Parameter purpose: Nil for any.
     func hasWaiters(for purpose: MemoryReservation.Purpose? = nil) -> Bool {
         shares.withLockedValue { all in
-            (purpose.map { [all[$0.rawValue]] } ?? all).contains { !$0.growing.isEmpty || !$0.waiting.isEmpty }
+            (purpose.map { [all[$0.rawValue]] } ?? all).contains { !$0.growing.isEmpty || $0.waiting.count > 0 }
         }
     }
 
     /// Returns true if the claim is granted at once; `onGrant` is then not called.
-    func submit(_ claim: Claim, for purpose: MemoryReservation.Purpose, from caller: [UInt8]) -> Bool {
+    func submit(_ claim: Claim, for purpose: MemoryReservation.Purpose, from address: [UInt8]) -> Bool {
         update(purpose, for: claim.id) { share in
             if share.granted[claim.id] == nil {
-                share.tickets[claim.id] = share.waiting.append(claim, from: caller)
+                share.tickets[claim.id] = share.waiting.append(claim, from: address)
             } else {
                 share.growing.insert(claim, at: share.overdrawing == claim.id ? 0 : share.growing.count)
             }
@@ -96,7 +96,7 @@ package final class MemoryPool: Sendable {
     /// Frees a reservation's memory and withdraws its claim.
     func release(_ id: ObjectIdentifier, for purpose: MemoryReservation.Purpose) {
         _ = update(purpose, for: id) { share in
-            if let ticket = share.tickets.removeValue(forKey: id) { share.waiting.remove(ticket) }
+            if let ticket = share.tickets.removeValue(forKey: id) { _ = share.waiting.remove(ticket) }
             share.growing.removeAll { $0.id == id }
             share.grantedBytes -= share.granted.removeValue(forKey: id) ?? 0
             if share.overdrawing == id { share.overdrawing = nil }

@@ -34,16 +34,13 @@ package final class MemoryReservation {
 
     private let budget: MemoryBudget
     private let purpose: Purpose
-    private let caller: [UInt8]
+    private let address: [UInt8]
     private var bytes = 0
     private var resume: (() -> Void)?
 
-    /// Creates an empty reservation. Waiting callers take turns: users or, without one, hosts.
-    ///
-    /// - Parameter address: As from `ClientAddress.text`.
-    package init(in budget: MemoryBudget, for purpose: Purpose, user: [UInt8]? = nil, address: [UInt8]) {
-        (self.budget, self.purpose) = (budget, purpose)
-        caller = user ?? Array(address.prefix(address.lastIndex(of: UInt8(ascii: ":")) ?? 0))
+    /// Creates an empty reservation for the client at `address`, which decides its turn.
+    package init(in budget: MemoryBudget, for purpose: Purpose, address: [UInt8]) {
+        (self.budget, self.purpose, self.address) = (budget, purpose, address)
     }
 
     deinit { budget.pool.release(ObjectIdentifier(self), for: purpose) }
@@ -62,7 +59,7 @@ package final class MemoryReservation {
             resume?()
         }
         let claim = MemoryPool.Claim(id: ObjectIdentifier(self), bytes: count, onGrant: onGrant)
-        if budget.pool.submit(claim, for: purpose, from: caller) { return true }
+        if budget.pool.submit(claim, for: purpose, from: address) { return true }
         self.resume = resume
         budget.checkPressure()
         return false

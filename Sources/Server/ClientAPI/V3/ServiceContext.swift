@@ -85,8 +85,7 @@ final class ServiceContext {
     /// - Returns: Nil if the call has to wait. `resume` is then called on its turn, unless the caller cancels first.
     func reserveResponse(bytes: Int, for caller: V3Caller, resume: @escaping (MemoryReservation) -> Void) -> MemoryReservation? {
         if caller.isCancelled { return nil }
-        let reservation = MemoryReservation(
-            in: budget, for: .forResponse(bytes: bytes), user: caller.identity?.user, address: caller.address)
+        let reservation = MemoryReservation(in: budget, for: .forResponse(bytes: bytes), address: caller.address)
         caller.reservation = reservation
         return reservation.grow(to: bytes) { [weak reservation] in reservation.map(resume) } ? reservation : nil
     }

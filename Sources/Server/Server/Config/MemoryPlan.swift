@@ -5,8 +5,9 @@ struct MemoryPlan: Equatable, Sendable {
     static let allowedBytes = (16 << 20)...(1 << 50)
 
     var clientBytes: Int { budgetBytes / 2 }
-    /// The limit for each of: pending writes, and the data that one write returns.
-    var writeBytes: Int { budgetBytes / 4 }
+    /// The limit for each of the results of one write: the data that it returns, and its events.
+    var writeBytes: Int { min(budgetBytes / 4, 1 << 30) }
+    var proposalBytes: Int { budgetBytes / 8 }
     var entryCacheBytes: Int { budgetBytes / 16 }
     var v2CacheBytes: Int { budgetBytes / 64 }
 }

@@ -12,7 +12,8 @@ extension ServerConfiguration {
         // In etcd, 0 selects the default.
         if tokenSeconds > 0 { settings.tokenSeconds = tokenSeconds }
         settings.maxPendingProposals = limits.maxPendingProposals
-        (settings.maxPendingProposalBytes, settings.maxResponseBytes) = (memory.writeBytes, memory.writeBytes)
+        settings.maxPendingProposalBytes = min(memory.proposalBytes, settings.machineSettings.maxForwardBytes)
+        (settings.maxResponseBytes, settings.maxWatchRevisionBytes) = (memory.writeBytes, memory.writeBytes)
         (settings.machineSettings.maxCacheBytes, settings.v2CacheBytes) = (memory.entryCacheBytes, memory.v2CacheBytes)
         settings.heartbeatMilliseconds = UInt64(clamping: heartbeatMilliseconds)
         settings.electionMilliseconds = UInt64(clamping: electionMilliseconds)

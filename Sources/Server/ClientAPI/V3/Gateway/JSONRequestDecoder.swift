@@ -91,8 +91,7 @@ extension HTTPExchange {
         _ work: @escaping @Sendable () -> Value,
         then: @escaping (Value) -> Void
     ) {
-        var reservation = Optional(
-            MemoryReservation(in: account.budget, for: purpose, user: caller.identity?.user, address: caller.address))
+        var reservation = Optional(MemoryReservation(in: account.budget, for: purpose, address: caller.address))
         let wait = caller.beginWait { reservation = nil }
         let run = {
             caller.endWait(wait)
