@@ -31,8 +31,7 @@ final class AccessGate {
             caller.catchUp(replica, withdrawingFrom: replica) { [self] reason in
                 if let reason { return then(.unavailable(reason)) }
                 // One ReadIndex round releases any number of these requests, and each may list all users.
-                let resume = caller.unlessCancelled { (_: Void) in self.check(caller, rule, then: then) }
-                replica.scheduleBulkWork { resume(()) }
+                replica.scheduleBulkWork { if !caller.isCancelled { self.check(caller, rule, then: then) } }
             }
         }
     }

@@ -84,7 +84,8 @@ final class LeaseService {
         // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
         let token = context.kv.waitForReadIndex { [self] failure in
             if let failure { return completion(.failure(V3Error(failure))) }
-            let respond = caller.unlessCancelled { [context] (listing: Listing) in
+            let respond = { [context] (listing: Listing) in
+                if caller.isCancelled { return }
                 context.leaseAuthorizer.check(caller, may: .read, leases: listing.leases[...]) { error in
                     completion(error.map { .failure($0) } ?? .success(listing.response))
                 }
