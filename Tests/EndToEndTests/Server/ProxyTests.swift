@@ -75,6 +75,8 @@ struct ProxyTests {
         // The command-line client works through the proxy.
         let list = try Run(Program.client, ["--endpoints", proxy.clientURL, "--no-sync", "ls", "--recursive", "/dir"])
         #expect(list.succeeded && list.text.contains("/dir/a"), "\(list.text)")
+        let get = try Run(Program.client, ["--endpoints", proxy.clientURL, "--command-timeout=60s", "get", "/dir/a"])
+        #expect(get.text.hasSuffix("\n2\n"), "\(get.text)")
         proxy.child?.send(SIGTERM)
         #expect(proxy.child?.wait(seconds: 20) == .signal(SIGTERM))
     }

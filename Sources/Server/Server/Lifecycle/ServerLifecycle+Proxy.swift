@@ -1,4 +1,5 @@
 import ClientAPI
+import GRPCTransport
 import GoCompat
 import HTTPTransport
 import Logging
@@ -67,6 +68,7 @@ extension ServerLifecycle {
                 forwarding, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
                 writeProcessMetrics: { ProcessMetricsWriter.write(into: &$0) }, fetch: { await cluster.clientURLs() })
             part.value.forwarder = handler
+            part.value.grpcServer?.responder = V2OnlyResponder()
             part.value.router.handOver(to: handler)
             handler.start()
         }.wait()
@@ -94,5 +96,12 @@ extension ServerLifecycle {
         } catch {
             throw .fatal(error.description)
         }
+    }
+}
+
+/// Ends each gRPC call on a proxy with UNIMPLEMENTED, which clients do not retry.
+private final class V2OnlyResponder: GRPCResponder {
+    func begin(_ call: GRPCCall) {
+        call.finish(12, "this proxy supports only the v2 API; connect to a member, or through `etclite gateway`")
     }
 }
