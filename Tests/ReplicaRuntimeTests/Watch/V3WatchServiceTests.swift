@@ -96,7 +96,7 @@ struct V3WatchServiceTests {
             }
         }
         for _ in 3...4 { _ = await host.change(put) }
-        try await host.onLoop { host.service.replica.v3Watches.cancel(watch: 1, of: stream) }
+        try await host.onLoop { host.service.cancel(watch: 1, of: stream) }
         try await eventually { try await host.onLoop { sink.calls.last } == "cancelled 1" }
         _ = await host.change(put)
         try await eventually { try await host.onLoop { witness.calls.last } == "1: 5" }

@@ -28,7 +28,7 @@ final class V3Authorizer {
         self.backend = backend
         self.kv = kv
         self.jwt = jwt
-        watchCalls = WatchCalls(loop: hasher.loop)
+        watchCalls = WatchCalls(backend)
         // A user with an empty password hash matches no password.
         passwords = CredentialCache(hasher) { [backend] user in backend.v3AuthStore.user(user)?.password }
         backend.onV3AuthChange = { [weak self] in self?.handleAuthChange() }

@@ -1,14 +1,14 @@
-import NIOCore
+import ReplicaRuntime
 
 /// The open watch streams of one event loop, whose permissions are checked again when users or roles change.
 final class WatchCalls {
-    private let loop: any EventLoop
+    private let backend: any V2Backend
     private var calls: [ObjectIdentifier: WatchCall] = [:]
     private var unchecked: [WatchCall] = []
 
     private static let watchesPerSlice = 2000
 
-    init(loop: any EventLoop) { self.loop = loop }
+    init(_ backend: any V2Backend) { self.backend = backend }
 
     func add(_ call: WatchCall) { calls[ObjectIdentifier(call)] = call }
     func remove(_ call: WatchCall) { calls[ObjectIdentifier(call)] = nil }
@@ -26,6 +26,6 @@ final class WatchCalls {
             if unchecked.last?.recheckNext() == false { unchecked.removeLast() }
             if unchecked.isEmpty { return }
         }
-        loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { self.runSlice() }
+        backend.scheduleBulkWork(runSlice)
     }
 }
