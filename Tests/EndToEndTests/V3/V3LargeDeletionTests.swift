@@ -10,11 +10,11 @@ struct V3LargeDeletionTests {
     private let range = ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")]
 
     /// - Returns: The last revision.
-    private func fill(_ client: V3JSONClient, lease: String = "0") throws -> Int64 {
+    private func fill(_ client: V3JSONClient, lease: String = "0", value: String = "old") throws -> Int64 {
         var revision: Int64 = 0
         for start in stride(from: 0, to: keys.count, by: 100) {
             let puts = keys[start..<start + 100].map {
-                ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64("old"), "lease": lease]]
+                ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64(value), "lease": lease]]
             }
             revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
         }
@@ -34,7 +34,9 @@ struct V3LargeDeletionTests {
         let server = try Server(testDir("data"), environment: Self.environment)
         let (client, watcher) = (V3JSONClient(port: server.port), server.client())
         _ = try #require(try client.call("lease/grant", ["ID": "7", "TTL": "3600"]))
-        let filled = try fill(client, lease: "7")
+        // Together more than fits into a fragment.
+        let value = String(repeating: "v", count: 5000)
+        let filled = try fill(client, lease: "7", value: value)
         let request: [String: Any] = ["prev_kv": true, "fragment": isFragmented].merging(range) { one, _ in one }
         let json = try JSONSerialization.data(withJSONObject: ["create_request": request])
         try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
@@ -50,7 +52,7 @@ struct V3LargeDeletionTests {
         }
         #expect((responses > 1) == isFragmented)
         let previous = events.map { V3JSONClient.KeyState($0["prev_kv"] as? [String: Any] ?? [:]) }
-        #expect(previous.map(\.key) == keys && previous.allSatisfy { $0.value == "old" })
+        #expect(previous.map(\.key) == keys && previous.allSatisfy { $0.value == value })
         #expect(events.allSatisfy { $0["type"] as? String == "DELETE" })
         let following = try nextResponse(of: watcher)["events"] as? [[String: Any]] ?? []
         #expect(following.map { V3JSONClient.KeyState($0["kv"] as? [String: Any] ?? [:]).value } == ["new"])
