@@ -35,6 +35,7 @@ struct IOThreadsTests {
             let revision = try #require(V3JSONClient.revision(try json(writer, "kv/put", #"{"key":"YQ=="}"#)))
             #expect(V3JSONClient.revision(try json(reader, "maintenance/status")) == revision)
             try writer.put("/dir/key", "\(round)")
+            #expect(try reader.get("/dir/key", "quorum=true").decodeBody().node?.value == "\(round)")
             // The second listing comes from the cache.
             for _ in 0..<2 { #expect(try reader.files("/dir", "").files["/dir/key"]?.value == "\(round)") }
         }

@@ -80,6 +80,11 @@ package final class Reads: ReplicaComponent {
 
     // MARK: v2
 
+    /// Whether the cache may serve a linearizable read.
+    package var isCacheCurrent: Bool {
+        skipsReadIndex && disk.readRejection == nil && raft.machine.core.last.index == raft.applied.index
+    }
+
     package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
         disk.isQuarantined ? nil : v2Cache.withValue { $0.serve(path, recursive: recursive, at: keysIndex) }
     }
@@ -105,10 +110,7 @@ package final class Reads: ReplicaComponent {
             }
             // The read must see everything committed so far. If the loop has seen all of it, the cache is current; otherwise
             // those entries are ahead of this read in the apply thread's queue.
-            let applied = raft.applied.index
-            if raft.committed == applied, raft.machine.core.last.index == applied, let cached = cachedFile(request) {
-                return complete(cached)
-            }
+            if isCacheCurrent, let cached = cachedFile(request) { return complete(cached) }
         }
         guard runningV2.count < maxPending else { return complete(ReadResult(.unavailable(.overloaded), index: 0)) }
         dispatch(request, completion)

@@ -95,6 +95,10 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
+        if quorum, view.isLinearizable, encoder != nil, let cached = cached(path, recursive: recursive) {
+            completion(ReadResult(cached.outcome, index: view.status.keysIndex))
+            return .completed
+        }
         let noteIndex = { [self] (result: ReadResult) in
             readIndex = result.index
             completion(result)
@@ -103,13 +107,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
             guard !quorum, encoder != nil, let cached = end.replica.reads.cached(path, recursive: recursive) else {
                 return end.replica.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: done)
             }
-            let outcome: ReadResult.Outcome =
-                switch cached {
-                case .file(let node): .found(.file(node))
-                case .listing(let body): .encoded(body)
-                case .refused(let error): .refused(error)
-                }
-            done(ReadResult(outcome, index: end.replica.statistics.keysIndex))
+            done(ReadResult(cached.outcome, index: end.replica.statistics.keysIndex))
             return .completed
         }
     }
@@ -219,5 +217,15 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
         link.threads?.inspect(work)
+    }
+}
+
+extension CachedRead {
+    fileprivate var outcome: ReadResult.Outcome {
+        switch self {
+        case .file(let node): .found(.file(node))
+        case .listing(let body): .encoded(body)
+        case .refused(let error): .refused(error)
+        }
     }
 }

@@ -17,6 +17,8 @@ final class ReplicaView: Sendable {
     let authVersion: UInt64
     let members: [MemberRecord]
     let isLearner: Bool
+    /// Whether this member is alone and has applied its whole log. Every later write is then acknowledged only after a later view.
+    let isLinearizable: Bool
     let alarms: [MemberAlarm]
     let isQuarantined: Bool
     let quarantinedMembers: [UInt64]
@@ -31,6 +33,7 @@ final class ReplicaView: Sendable {
         authStore = replica.accounts.store
         authVersion = replica.accounts.version
         members = service.members
+        isLinearizable = members.count == 1 && replica.reads.isCacheCurrent
         isLearner = replica.membership.isLearner
         alarms = replica.alarms.active
         isQuarantined = replica.quarantine.isActive
