@@ -5,8 +5,8 @@ package protocol HostLock {
 
 /// State of the replica that the connection loops use too.
 ///
-/// `@unchecked Sendable`: the host calls `share` before it passes the object to another thread.
-package final class Guarded<Value>: @unchecked Sendable {
+/// The host calls `share` before it passes the object to another thread.
+package final class Guarded<Value> {
     private var value: Value
     private var lock: (any HostLock)?
 

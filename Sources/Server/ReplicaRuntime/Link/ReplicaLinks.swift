@@ -4,6 +4,8 @@ import ReplicaCore
 import Storage
 
 extension NIOLock: HostLock {}
+/// `@unchecked Sendable`: `ReplicaLinks` gives each one a lock before it makes the first link.
+extension Guarded: @unchecked Sendable {}
 
 /// The replica's side of all connection loops: runs their commands, publishes the view and sends the replies. Confined to the
 /// replica's loop, which never waits for a connection loop.
