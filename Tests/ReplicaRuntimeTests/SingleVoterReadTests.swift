@@ -1,11 +1,12 @@
 import NIOCore
 import NIOPosix
 import ReplicaCore
-import ReplicaRuntime
 import Storage
 import TestSupport
 import Testing
 import V2Store
+
+@testable import ReplicaRuntime
 
 @Suite("A single voter that has just become the leader", .serialized)
 struct SingleVoterReadTests {
@@ -37,13 +38,17 @@ struct SingleVoterReadTests {
         let loop = group.next()
         let read = loop.makePromise(of: ReadResult.self)
         _ = try crashed.openForServing()
-        let service = try ReplicaService.open(
-            crashed, TestReplica.configuration(), on: loop, logEvent: { _ in }, fail: { fatalError("\($0)") }, onPublished: {})
-        @Sendable func readFromNewLeader() {
-            guard service.status.isLeader else { return loop.execute(readFromNewLeader) }
-            service.read("/key", recursive: false, quorum: true) { read.succeed($0) }
+        @Sendable func readFromNewLeader(_ service: ReplicaService) {
+            var hasRead = false
+            service.replica.observeUpdates { [unowned service] in
+                guard service.status.isLeader, !hasRead else { return }
+                hasRead = true
+                service.read("/key", recursive: false, quorum: true) { read.succeed($0) }
+            }
         }
-        loop.execute(readFromNewLeader)
+        let service = try ReplicaService.open(
+            crashed, TestReplica.configuration(), on: loop, logEvent: { _ in }, fail: { fatalError("\($0)") },
+            onStart: readFromNewLeader, onPublished: {})
         guard case .found(.file(let node)) = try await read.futureResult.get().outcome else {
             Issue.record("nothing was read")
             return
