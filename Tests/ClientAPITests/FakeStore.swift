@@ -100,16 +100,14 @@ extension FakeReplica: KVBackend {
     }
 
     @discardableResult
-    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void)
+    func read(_ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void)
         -> RequestToken
     {
         if !isSerializable, let unavailable = store.unavailable {
             completion(.unavailable(unavailable))
         } else {
-            switch store.store.read(operation) {
-            case .success(let result): completion(.done(result, revision: store.store.current))
-            case .failure(let error): completion(.refused(error, revision: store.store.current))
-            }
+            cursor.begin(at: store.store.readableRevisions)
+            completion(MVCCResult(cursor.step(store.store.table), revision: cursor.revisions?.current ?? 0))
         }
         return .completed
     }

@@ -16,8 +16,6 @@ struct LeaseMapTests {
             }
             #expect(ids.allSatisfy { map[$0] == model[$0] && copy[$0] == copied[$0] })
             #expect(map.count == model.count && map.elements.map(\.id) == model.keys.sorted())
-            let doubled = map.mapValues { _, value in 2 * value }
-            #expect(ids.allSatisfy { doubled[$0] == model[$0].map { 2 * $0 } })
         }
         #expect(map.isEmpty)
     }

@@ -45,12 +45,6 @@ struct ModelTests {
         }
     }
 
-    /// Counts at most three keys per page.
-    private static func count(_ range: KeyRange, at revision: Int64, _ table: MemoryMVCCTable) -> PagedSnapshot<Never>.Page {
-        let found = table.states(in: range, at: revision, limit: RangeLimit(keys: 4), withValues: false)
-        return .count(Int64(min(3, found.count)), next: found.count == 4 ? found[3].key : nil)
-    }
-
     @Test("A paged read during concurrent writes equals an atomic read", arguments: Soak.seeds(5, soak: 20))
     func pagedReadMatchesAtomicReadDuringWrites(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
@@ -63,17 +57,15 @@ struct ModelTests {
             }
             let compare = Compare(commands.keyRange(&random), .greater, .version(Int64(random.below(2))))
             let txn = MVCC.Operation.txn(Txn(compares: [compare], success: operations, failure: operations.reversed()))
-            let before = store
-            let snapshot = PagedSnapshot<Never>(at: before.current, pageLimit: RangeLimit(keys: 2)) { query, revision in
+            let (expected, cursor) = (store.read(txn), ReadCursor(txn))
+            cursor.begin(at: store.readableRevisions)
+            cursor.pageLimit = RangeLimit(keys: 2)
+            var (assembler, result) = (ResultAssembler(), Result<OperationResult?, MVCCError>.success(nil))
+            while result == .success(nil) {
                 _ = store.apply(.operation(.put(PutRequest(key: commands.key(&random), value: [1]))))
-                return switch query {
-                case .states(let range, let limit, let withValues):
-                    .states(store.table.states(in: range, at: revision, limit: limit, withValues: withValues))
-                case .count(let range): Self.count(range, at: revision, store.table)
-                }
+                result = cursor.step(store.table).map { assembler.add($0) }
             }
-            let paged = MVCCStore(table: snapshot, current: before.current, compacted: before.compacted)
-            #expect(paged.read(txn) == before.read(txn))
+            #expect(result == expected.map { $0 })
         }
     }
 }

@@ -19,13 +19,6 @@ struct ResponseLimitTests {
         return [.range(RangeRequest(all)), .range(byVersion), .range(byValue), .txn(Txn(success: [single, single, single]))]
     }
 
-    @Test func readReturnsFullResultOrNil() {
-        for operation in Self.reads {
-            #expect(store.read(operation, maxBytes: 12_000) == store.read(operation))
-            for maxBytes in [0, 1, 1129, 9000] { #expect(store.read(operation, maxBytes: maxBytes) == nil) }
-        }
-    }
-
     @Test func oversizedResponseDoesNotAffectWrites() {
         var delete = DeleteRequest(Self.all)
         delete.wantsPrevious = true

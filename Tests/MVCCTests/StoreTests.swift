@@ -110,8 +110,6 @@ struct StoreTests {
 
         let limited = store.find(range) { $0.limit = 2 }
         #expect(limited?.count == 3 && limited?.hasMore == true && limited?.keyValues.map(\.value) == [bytes("k"), bytes("m")])
-        let short = store.find(range) { $0.maxChunkBytes = 5 }
-        #expect(short?.count == 3 && short?.hasMore == true && short?.keyValues.map(\.value) == [bytes("k"), bytes("m")])
         let bounded = store.find(range) {
             $0.minModified = 6
             $0.limit = 1

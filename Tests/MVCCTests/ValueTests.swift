@@ -7,18 +7,26 @@ private final class CountingTable: MVCCTable {
 
     private var table = MemoryMVCCTable()
     private(set) var valueReads = 0
+    private(set) var scannedKeys = 0
 
     func state(of key: [UInt8], at revision: Int64?, withValue: Bool) -> KeyValue? {
         if withValue { valueReads += 1 }
         return table.state(of: key, at: revision, withValue: withValue)
     }
 
-    func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) -> [KeyValue] {
+    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+        -> KeyRange?
+    {
         if withValues { valueReads += 1 }
-        return table.states(in: range, at: revision, limit: limit, withValues: withValues)
+        return table.scan(range, at: revision, isDescending: isDescending, withValues: withValues) {
+            scannedKeys += 1
+            return body($0)
+        }
     }
 
-    func count(in range: KeyRange, at revision: Int64?) -> Int64 { table.count(in: range, at: revision) }
+    func countSome(in range: KeyRange, at revision: Int64?) -> (count: Int64, rest: [KeyRange]) {
+        table.countSome(in: range, at: revision)
+    }
     func put(_ state: KeyValue, over old: KeyValue?) { table.put(state, over: old) }
     func delete(_ old: KeyValue, at revision: Int64) { table.delete(old, at: revision) }
     func compact(to revision: Int64) { table.compact(to: revision) }
@@ -39,6 +47,15 @@ struct ValueTests {
         _ = try store.read(operation).get()
         _ = try store.apply(.operation(operation)).outcome.get()
         return store.table.valueReads > 0
+    }
+
+    @Test func lastKeyIsFoundWithoutAScan() throws {
+        var store = MVCCStore(table: CountingTable())
+        for key in ["k1", "k2", "k3"] { _ = store.apply(.operation(.put(key, "value"))) }
+        var request = RangeRequest(KeyRange(prefix: "k"))
+        (request.order, request.limit) = (.descending, 1)
+        _ = try store.read(.range(request)).get()
+        #expect(store.table.scannedKeys == 1)
     }
 
     @Test("Count-only and keys-only ranges load no values, even with a limit, order, filter or past revision", arguments: ranges)

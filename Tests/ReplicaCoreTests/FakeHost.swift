@@ -34,7 +34,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     private(set) var applied: [LogEntry] = []
     private(set) var commitIndex: Index = 0
     private(set) var heldRevisions: [Int64] = []
-    private(set) var v3Reads: [(operation: Operation, number: UInt64)] = []
+    private(set) var v3Reads: [(cursor: ReadCursor, number: UInt64)] = []
     /// For the v3 reads.
     private(set) var v3Handles: [Handle] = []
     private(set) var v2Reads: [(request: V2Read, handle: Handle)] = []
@@ -88,8 +88,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         v2Reads.append((request, handle))
         return handle
     }
-    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
-        v3Reads.append((operation, number))
+    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)? {
+        v3Reads.append((cursor, number))
         return makeV3Handle()
     }
     func watch(_ lookup: V2WatchLookup) -> any Cancellable {

@@ -62,6 +62,11 @@ package struct KeyRange: Hashable, Sendable {
         return common.isEmpty ? nil : common
     }
 
+    /// The part that a scan has left when it has reached `key`. The successor of a key is that key plus a zero byte.
+    package func rest(after key: [UInt8], isDescending: Bool) -> KeyRange {
+        isDescending || end == .single ? KeyRange(start, .before(key)) : KeyRange(key + [0], end)
+    }
+
     /// The smallest range that contains both.
     package func spanning(_ other: KeyRange) -> KeyRange {
         let first = start.compareBytes(to: other.start) < 0 ? start : other.start

@@ -24,6 +24,12 @@ package struct KeyValue: Equatable, Sendable {
         self.version = version
         self.lease = lease
     }
+
+    package func with(value keepsValue: Bool) -> KeyValue {
+        var state = self
+        if !keepsValue { state.value = [] }
+        return state
+    }
 }
 
 /// One change to one key. A revision can contain many events, in the order in which they were applied.

@@ -39,14 +39,6 @@ package struct LeaseMap<Value: Sendable>: Sendable {
         }
     }
 
-    /// A map with the same IDs. `transform` is called in their order.
-    @inlinable package func mapValues<Other>(_ transform: (Int64, Value) -> Other) -> LeaseMap<Other> {
-        var map = LeaseMap<Other>()
-        map.chunks = chunks.map { $0.map { ($0.id, transform($0.id, $0.value)) } }
-        (map.starts, map.storedCount) = (starts, storedCount)
-        return map
-    }
-
     /// Where `id` is, or belongs.
     @inlinable func position(of id: Int64) -> (chunk: Int, offset: Int, isFound: Bool) {
         guard let last = chunks.indices.last else { return (0, 0, false) }

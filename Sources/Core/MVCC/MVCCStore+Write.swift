@@ -1,9 +1,24 @@
+/// The branch that each transaction takes, in pre-order (outer before nested). True means `success`.
+struct Branches {
+    private var choices: [Bool] = []
+    private var next = 0
+
+    mutating func add(_ succeeded: Bool) { choices.append(succeeded) }
+
+    /// Returns the branch of the next transaction. Transactions must be visited in the order in which they were added.
+    mutating func nextBranch(of txn: Txn) -> (succeeded: Bool, operations: [Operation]) {
+        defer { next += 1 }
+        return choices[next] ? (true, txn.success) : (false, txn.failure)
+    }
+}
+
 extension MVCCStore {
     mutating func apply(_ operation: Operation, _ changes: inout Changes) throws(Table.Failure) -> Result<
         OperationResult, MVCCError
     > {
         switch operation {
-        case .range, .delete: break
+        case .delete: break
+        case .range(let request): if let error = readableRevisions.error(of: request) { return .failure(error) }
         case .put(let request):
             // As in etcd, a plain put checks the lease first, whereas a put in a transaction checks the key first.
             if request.lease != 0, table.grantedTTL(ofLease: request.lease) == nil { return .failure(.leaseNotFound) }
@@ -16,20 +31,34 @@ extension MVCCStore {
             if let error = try txnError(of: txn, branches) { return .failure(error) }
             return .success(try perform(operation, &branches, &changes))
         }
-        if let error = rangeError(operation) { return .failure(error) }
         var none = Branches()
         return .success(try perform(operation, &none, &changes))
     }
 
-    /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as in etcd.
-    private func txnError(of txn: Txn, _ branches: Branches) throws(Table.Failure) -> MVCCError? {
-        var (forPuts, forRanges) = (branches, branches)
-        return try putError(.txn(txn), &forPuts) ?? rangeError(.txn(txn), &forRanges)
+    /// Evaluates all compares against the state before the transaction. Nested transactions do not see the writes of the outer
+    /// one.
+    private func chooseBranches(_ txn: Txn, _ branches: inout Branches) throws(Table.Failure) {
+        var compares = CompareCursor(txn)
+        let succeeds = try compares.advance(table, at: nil) == true
+        branches.add(succeeds)
+        for case .txn(let inner) in succeeds ? txn.success : txn.failure { try chooseBranches(inner, &branches) }
     }
 
-    private func putError(_ operation: Operation, _ branches: inout Branches) throws(Table.Failure) -> MVCCError? {
+    /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as in etcd.
+    private func txnError(of txn: Txn, _ branches: Branches) throws(Table.Failure) -> MVCCError? {
+        var (branches, rangeError) = (branches, MVCCError?.none)
+        return try putError(.txn(txn), &branches, &rangeError) ?? rangeError
+    }
+
+    /// - Parameter rangeError: Receives the first error of a range in the chosen branches.
+    private func putError(_ operation: Operation, _ branches: inout Branches, _ rangeError: inout MVCCError?) throws(Table
+        .Failure) -> MVCCError?
+    {
         switch operation {
-        case .range, .delete: return nil
+        case .delete: return nil
+        case .range(let request):
+            rangeError = rangeError ?? readableRevisions.error(of: request)
+            return nil
         case .put(let request):
             if request.keepsValue || request.keepsLease, try table.state(of: request.key, at: nil, withValue: false) == nil {
                 return .keyNotFound
@@ -37,7 +66,7 @@ extension MVCCStore {
             return request.lease != 0 && table.grantedTTL(ofLease: request.lease) == nil ? .leaseNotFound : nil
         case .txn(let txn):
             for operation in branches.nextBranch(of: txn).operations {
-                if let error = try putError(operation, &branches) { return error }
+                if let error = try putError(operation, &branches, &rangeError) { return error }
             }
             return nil
         }
@@ -57,7 +86,11 @@ extension MVCCStore {
                 return .deleted(count: count, previous: previous ?? [])
             }
             let old: [KeyValue]
-            if let previous { old = previous } else { old = try states(in: request.range, withValues: changes.wantsPrevious) }
+            if let previous {
+                old = previous
+            } else {
+                old = try table.states(in: request.range, withValues: changes.wantsPrevious)
+            }
             for state in old { try delete(state, &changes) }
             return .deleted(count: Int64(old.count), previous: previous ?? [])
         case .txn(let txn):
@@ -69,10 +102,24 @@ extension MVCCStore {
         }
     }
 
+    /// The result is incomplete, and must be discarded, if `allowance` is exceeded afterwards.
+    private func readRange(_ request: RangeRequest, _ allowance: inout ResponseAllowance) throws(Table.Failure) -> RangeResult {
+        var (cursor, result) = (RangeCursor(request, at: nil), RangeResult())
+        while !cursor.isFinished, !allowance.isExceeded {
+            var limit = RangeLimit.page
+            let page = try cursor.advance(table, &limit)
+            result.keyValues += page.keyValues
+            (result.count, result.hasMore) = (page.count, page.hasMore)
+            allowance.spend(on: page.keyValues)
+            if cursor.candidateBytes > allowance.bytesLeft { allowance.markExceeded() }
+        }
+        return result
+    }
+
     /// Returns all states of a range with their values; nil if no response is being built or they do not fit into it.
     private func previousStates(in range: KeyRange, _ changes: inout Changes) throws(Table.Failure) -> [KeyValue]? {
         guard changes.wantsRanges, !changes.allowance.isExceeded else { return nil }
-        let found = try states(in: range, limit: changes.allowance.limit(), withValues: true)
+        let found = try table.states(in: range, limit: changes.allowance.limit, withValues: true)
         changes.allowance.spend(on: found)
         return changes.allowance.isExceeded ? nil : found
     }

@@ -19,6 +19,23 @@ package struct MVCCStore<Table: MVCCTable> {
         self.skipped = skipped
     }
 
+    package var readableRevisions: ReadableRevisions {
+        ReadableRevisions(current: current, compacted: compacted, skipped: skipped)
+    }
+
+    /// Runs all steps of a `ReadCursor`.
+    package func read(_ operation: Operation) throws(Table.Failure) -> Result<OperationResult, MVCCError> {
+        let cursor = ReadCursor(operation)
+        cursor.begin(at: readableRevisions)
+        var assembler = ResultAssembler()
+        while true {
+            switch try cursor.step(table) {
+            case .success(let page): if let result = assembler.add(page) { return .success(result) }
+            case .failure(let error): return .failure(error)
+            }
+        }
+    }
+
     package struct Applied: Equatable, Sendable {
         package var outcome: Result<MVCCOutcome, MVCCError>
         /// The changes in the order in which they were applied. Each event carries its revision.
@@ -34,14 +51,14 @@ package struct MVCCStore<Table: MVCCTable> {
     ///   - wantsPrevious: Whether events include the previous states, with values.
     ///   - wantsRanges: Whether a client waits for the response. If not, its ranges and previous states are skipped; they change
     ///     nothing.
-    ///   - maxResponseBytes: The response size limit; nil for the operation's default.
+    ///   - maxResponseBytes: The response size limit.
     package mutating func apply(
-        _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int? = nil
+        _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int = .max
     ) throws(Table.Failure) -> Applied {
         var changes = Changes(revision: current + 1, wantsPrevious: wantsPrevious, wantsRanges: wantsRanges)
         switch command {
         case .operation(let operation):
-            changes.allowance = ResponseAllowance(bytes: maxResponseBytes ?? operation.maxResponseBytes)
+            changes.allowance = ResponseAllowance(bytes: maxResponseBytes)
             let result = try apply(operation, &changes)
             if changes.hasUsedRevision { current = changes.revision }
             return Applied(

@@ -1,22 +1,6 @@
 /// The storage behind an `MVCCStore`: keys, their history and leases. Tests use memory; the server uses write buffers over
-/// SQLite.
-///
-/// A table validates nothing. In every method, a `revision` of nil means the latest state, including writes just made. Any other
-/// revision is neither compacted nor in the future, and is never the revision being written.
-package protocol MVCCTable {
-    /// The error that reads and writes throw; `Never` for an in-memory table.
-    associatedtype Failure: Error
-
-    /// Returns nil if the key does not exist at `revision`. `value` is empty unless `withValue` is set.
-    func state(of key: [UInt8], at revision: Int64?, withValue: Bool) throws(Failure) -> KeyValue?
-    /// Returns the keys of a range that exist at `revision`, in key order.
-    ///
-    /// - Parameter limit: The result ends with the key that exhausts it.
-    func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) throws(Failure) -> [KeyValue]
-    /// Counts the keys of a range that exist at `revision`.
-    func count(in range: KeyRange, at revision: Int64?) throws(Failure) -> Int64
-    /// Returns the same count if it is available without a scan.
-    func knownCount(in range: KeyRange, at revision: Int64?) -> Int64?
+/// SQLite. A table never yields.
+package protocol MVCCTable: MVCCView {
     /// - Parameter old: The key's current state as returned by `state(of:)`, possibly without its value.
     mutating func put(_ state: KeyValue, over old: KeyValue?) throws(Failure)
     /// - Parameter old: The key's current state as returned by `state(of:)`, possibly without its value.
@@ -42,7 +26,29 @@ package protocol MVCCTable {
 }
 
 extension MVCCTable {
-    package func knownCount(in _: KeyRange, at _: Int64?) -> Int64? { nil }
+    /// Returns the keys of a range that exist at `revision`, in key order.
+    ///
+    /// - Parameter limit: The result ends with the key that exhausts it.
+    package func states(in range: KeyRange, at revision: Int64? = nil, limit: RangeLimit = .none, withValues: Bool)
+        throws(Failure)
+        -> [KeyValue]
+    {
+        var (states, remaining) = ([KeyValue](), limit)
+        _ = try visit(range, at: revision, withValues: withValues) { state in
+            states.append(state)
+            remaining.subtract(state)
+            return !remaining.isExhausted
+        }
+        return states
+    }
+
+    package func count(in range: KeyRange, at revision: Int64?) throws(Failure) -> Int64 {
+        var request = RangeRequest(range)
+        request.isCountOnly = true
+        var (cursor, page) = (RangeCursor(request, at: revision), RangeLimit.none)
+        return try cursor.advance(self, &page).count
+    }
+
     package func deleteIfLarge(_: LargeDeletion.Target, at _: Int64, withValues _: Bool) -> LargeDeletion? { nil }
 }
 
@@ -53,6 +59,8 @@ package struct RangeLimit: Sendable {
     package private(set) var bytes: Int
 
     package static let none = RangeLimit()
+    /// What one step of a cursor reads. Encoding it takes less than a millisecond.
+    package static let page = RangeLimit(keys: 4096, bytes: 1 << 20)
 
     package init(keys: Int = .max, bytes: Int = .max) { (self.keys, self.bytes) = (keys, bytes) }
 
@@ -61,11 +69,5 @@ package struct RangeLimit: Sendable {
     package mutating func subtract(_ state: KeyValue) {
         keys -= 1
         bytes -= state.key.count + state.value.count
-    }
-
-    func isExhausted(by states: [KeyValue]) -> Bool {
-        var remaining = self
-        for state in states { remaining.subtract(state) }
-        return remaining.isExhausted
     }
 }

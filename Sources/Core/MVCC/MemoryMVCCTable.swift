@@ -38,24 +38,20 @@ package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
     package var retainedChangeCount: Int { entries.reduce(0) { $0 + $1.changes.count } }
 
     package func state(of key: [UInt8], at revision: Int64?, withValue: Bool) -> KeyValue? {
-        states(in: KeyRange(key), at: revision, limit: .none, withValues: withValue).first
+        entries[entryIndices(of: KeyRange(key))].first?.state(at: revision)?.with(value: withValue)
     }
 
-    package func states(in range: KeyRange, at revision: Int64?, limit: RangeLimit, withValues: Bool) -> [KeyValue] {
-        var found: [KeyValue] = []
-        var remaining = limit
-        for entry in entries[entryIndices(of: range)] {
-            if remaining.isExhausted { break }
-            guard var state = entry.state(at: revision) else { continue }
-            if !withValues { state.value = [] }
-            found.append(state)
-            remaining.subtract(state)
+    package func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+        -> KeyRange?
+    {
+        let states = entries[entryIndices(of: range)].compactMap { $0.state(at: revision)?.with(value: withValues) }
+        return (isDescending ? states.reversed() : states).first { !body($0) }.map {
+            range.rest(after: $0.key, isDescending: isDescending)
         }
-        return found
     }
 
-    package func count(in range: KeyRange, at revision: Int64?) -> Int64 {
-        Int64(entries[entryIndices(of: range)].count(where: { $0.state(at: revision) != nil }))
+    package func countSome(in range: KeyRange, at revision: Int64?) -> (count: Int64, rest: [KeyRange]) {
+        (Int64(entries[entryIndices(of: range)].count(where: { $0.state(at: revision) != nil })), [])
     }
 
     package mutating func put(_ state: KeyValue, over _: KeyValue?) { append(state, isDeletion: false) }

@@ -17,14 +17,6 @@ package struct RangeRequest: Equatable, Sendable {
     package var maxModified: Int64 = 0
     package var minCreated: Int64 = 0
     package var maxCreated: Int64 = 0
-    /// For a range read in chunks, in key order: the chunk ends with the key that reaches this size. Clients cannot set it.
-    package var maxChunkBytes = Int.max
-    /// Whether the read started earlier, while its revision was readable. A later compaction is ignored as long as the table
-    /// still has that revision.
-    package var isInProgress = false
-    /// Whether this is a chunk after the first. The first chunk has already reported the key count. Metrics leave it out, as
-    /// they do a count that the server makes for itself and marks this way.
-    package var isContinuation = false
 
     package init(_ range: KeyRange) { self.range = range }
 }
@@ -143,7 +135,7 @@ package enum MVCCCommand: Equatable, Sendable {
 /// The result of an `MVCCCommand` that was not rejected.
 package enum MVCCOutcome: Equatable, Sendable {
     case operation(OperationResult)
-    /// The operation was applied in full, but its response would exceed `Operation.maxResponseBytes` and was dropped.
+    /// The operation was applied in full, but its response would exceed the member's limit and was dropped.
     case responseTooLarge
     case compacted
     case granted(lease: Int64, seconds: Int64)

@@ -17,16 +17,5 @@ struct ResponseAllowance {
     mutating func markExceeded() { bytesLeft = -1 }
 
     /// A limit for a scan that is reached only when the states found exceed the allowance.
-    func limit(keys: Int = .max, bytes: Int = .max) -> RangeLimit {
-        RangeLimit(keys: min(keys, max(0, bytesLeft) / KeyValue(key: []).bytes + 1), bytes: min(bytes, max(1, bytesLeft)))
-    }
-}
-
-extension Operation {
-    /// The memory limit for a response that is built all at once. Ranges in key order are read in chunks instead.
-    package var maxResponseBytes: Int {
-        if case .txn = self { 64 << 20 } else { Self.maxRangeBytes }
-    }
-
-    static let maxRangeBytes = 256 << 20
+    var limit: RangeLimit { RangeLimit(keys: max(0, bytesLeft) / KeyValue(key: []).bytes + 1, bytes: max(1, bytesLeft)) }
 }

@@ -19,8 +19,6 @@ package final class SharedClientState: Sendable {
     /// etcd's gateway sends all JSON calls over one gRPC connection, so `--max-concurrent-streams` covers them together.
     let jsonCalls: FairSemaphore?
     let slowRequestLines = Mutex(LogLineBudget())
-    /// The highest `etcd_mvcc_range_total` so far. It is a difference of counters of several loops, and must not fall.
-    let reportedRanges = Atomic<UInt64>(0)
     private let handlers = Mutex<[NIOLoopBound<PrometheusHandler>]>([])
 
     package init(loopCount: Int = 1, maxJSONCalls: Int? = nil) {

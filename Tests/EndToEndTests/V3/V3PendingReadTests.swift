@@ -62,8 +62,9 @@ struct V3PendingReadTests {
     /// Writes all keys in one revision, compacts the earlier ones, and returns that revision.
     private func overwriteAndCompact(_ client: V3JSONClient) throws -> Int64 {
         let puts = Self.keys.map { ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64("v")]] }
-        let revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
-        _ = try #require(try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]))
+        guard let revision = try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision),
+            try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]) != nil
+        else { throw Failure("a write failed") }
         return revision
     }
 
@@ -80,6 +81,34 @@ struct V3PendingReadTests {
         }
         #expect(listers.reach(revision))
         #expect(listers.stop() == [])
+    }
+
+    @Test func transactionOfManyPagesHasOneRevisionAndEndsDespiteCompactions() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), environment: Self.slowRanges)
+        let (client, port) = (V3JSONClient(port: server.port), server.port)
+        let large = (1...6).map { "/j/\($0)" }
+        for key in large { _ = try #require(try client.put(key, String(repeating: "x", count: 400_000))) }
+        _ = try overwriteAndCompact(client)
+        defer { server.kill() }
+        Thread.detachNewThread { while (try? overwriteAndCompact(V3JSONClient(port: port))) != nil {} }
+        func range(_ order: String, by target: String) -> [String: Any] {
+            [
+                "request_range": [
+                    "key": V3JSONClient.base64("/j"), "range_end": "AA==", "sort_order": order, "sort_target": target,
+                ]
+            ]
+        }
+        let nested = ["request_txn": ["success": [range("DESCEND", by: "KEY")]]]
+        let response = try #require(try client.call("kv/txn", ["success": [nested, range("ASCEND", by: "MOD")]]))
+        func states(_ json: Any?) -> [V3JSONClient.KeyState] {
+            guard let json = json as? [String: Any] else { return [] }
+            if let responses = json["responses"] as? [[String: Any]] { return responses.flatMap { states($0.values.first) } }
+            return (json["kvs"] as? [[String: Any]] ?? []).map { V3JSONClient.KeyState($0) }
+        }
+        let found = states(response)
+        #expect(found.map(\.key) == (large + Self.keys).reversed() + large + Self.keys)
+        #expect(found.allSatisfy { $0.value.utf8.count == 400_000 || $0.modified == V3JSONClient.revision(response) })
     }
 
     @Test func listsStayConsistentWhileACompactedSnapshotReplacesTheFile() throws {

@@ -6,9 +6,9 @@ import Testing
 struct V3ReadPoolTests {
     static let failpoints = ["tree.read.scan"]
 
-    private func hasThread(_ name: String, _ server: Server) -> Bool {
+    private func threads(_ name: String, _ server: Server) -> Int {
         let tasks = "/proc/\(server.child.pid)/task"
-        return ((try? FileManager.default.contentsOfDirectory(atPath: tasks)) ?? []).contains {
+        return ((try? FileManager.default.contentsOfDirectory(atPath: tasks)) ?? []).count {
             (try? String(contentsOfFile: "\(tasks)/\($0)/comm", encoding: .utf8)) == name + "\n"
         }
     }
@@ -32,8 +32,8 @@ struct V3ReadPoolTests {
         let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_FAILPOINT": Self.failpoints[0] + ":600000ms"])
         defer { server.kill() }
         let port = server.port
-        Thread.detachNewThread { _ = try? V3JSONClient(port: port, timeoutSeconds: 600).range("/") }
-        try #require(eventually { hasThread("range", server) })
+        for _ in 1...2 { Thread.detachNewThread { _ = try? V3JSONClient(port: port, timeoutSeconds: 600).range("/") } }
+        try #require(eventually { threads("range", server) > 1 })
         let client = V3JSONClient(port: port)
         #expect(try client.put("/a", "new") != nil)
         #expect(try get("/a", client) + get("/b", client) == ["new", "stored"])
@@ -66,15 +66,15 @@ struct V3ReadPoolTests {
         #expect(try client.range("/").states.map(\.key) == ["/a", "/b"])
     }
 
-    @Test("Prefetching changes no result, and the pool's threads end when the member is idle")
+    @Test("Prefetching changes no result, and each pool keeps one thread when the member is idle")
     func prefetchingIsInvisibleAndEndsWhenIdle() throws {
         let testDir = try TestDirectory()
         let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_PREFETCH_BLOCKS": "0"])
         let (client, v2) = (V3JSONClient(port: server.port), server.client())
-        #expect(try eventually { try client.put("/a", "new") != nil && hasThread("prefetch", server) })
+        #expect(try eventually { try client.put("/a", "new") != nil })
         _ = try v2.put("/k", "v2")
         #expect(try v2.files("/", "").files["/k"]?.value == "v2")
         #expect(try client.range("/").states.map(\.value) == ["new", "stored"])
-        #expect(eventually(within: 60) { !["prefetch", "read", "range"].contains { hasThread($0, server) } })
+        #expect(eventually(within: 60) { ["read", "range"].allSatisfy { threads($0, server) == 1 } })
     }
 }

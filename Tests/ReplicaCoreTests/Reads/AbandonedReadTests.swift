@@ -12,7 +12,7 @@ struct AbandonedReadTests {
 
     @Test func withdrawnReadIsCancelledOnTheApplyThread() {
         let tokens = (0..<2).map { _ in
-            replica.reads.read(.range(RangeRequest(KeyRange([1], .open))), isSerializable: true) { _ in }
+            replica.reads.read(ReadCursor(.range(RangeRequest(KeyRange([1], .open)))), isSerializable: true) { _ in }
         }
         replica.withdraw(tokens[1])
         #expect(host.v3Handles.map(\.isCancelled) == [false, true])

@@ -5,37 +5,24 @@ import Testing
 
 @Suite("The scan of HashKV")
 struct HashTests {
-    private let host = FakeHost()
-    private let replica: Replica
-    private let results = Shared<[String]>([])
-
-    init() { replica = host.makeReplica(voters: 3) }
-
-    private func hash() {
-        replica.maintenance.hash(revision: 0) { [results] result in
-            let text =
-                switch result {
-                case .done: "done"
-                case .unavailable(let reason): "\(reason)"
-                case .refused, .denied: "refused"
-                }
-            results.change { $0.append(text) }
+    private func hash(keysPerPage: Int, restartsAtStep: Int? = nil) throws -> MVCCHash {
+        let (host, found) = (FakeHost(), Shared<MVCCHash?>(nil))
+        let replica = host.makeReplica(voters: 3)
+        var store = MVCCStore(table: MemoryMVCCTable())
+        for key: UInt8 in 1...5 { _ = store.apply(.operation(.put(PutRequest(key: [key], value: [key])))) }
+        replica.maintenance.hash(revision: 0) { if case .done(let hash, _) = $0 { found.change { $0 = hash } } }
+        for step in 0..<20 where found.value == nil {
+            let (cursor, number) = try #require(host.v3Reads.last)
+            cursor.begin(at: store.readableRevisions)
+            cursor.pageLimit = RangeLimit(keys: keysPerPage)
+            let page = step == restartsAtStep ? .success(cursor.restart()) : cursor.step(store.table)
+            replica.receive([.v3Read(number: number, MVCCResult(page, revision: store.current))])
         }
+        return try #require(found.value)
     }
 
-    private func answer(_ result: MVCCResult<OperationResult>) throws {
-        replica.receive([.v3Read(number: try #require(host.v3Reads.last).number, result)])
-    }
-
-    @Test(arguments: [false, true])
-    func revisionIsHeldUntilScanEndsAndNoChunkCountsKeys(fails: Bool) throws {
-        hash()
-        var page = RangeResult()
-        (page.keyValues, page.hasMore) = ([KeyValue(key: [1], value: [], created: 1, modified: 1, version: 1, lease: 0)], true)
-        try answer(.done(.range(page), revision: 9))
-        #expect(host.heldRevisions == [1] && host.v3Reads.count == 2)
-        for case (.range(let request), _) in host.v3Reads { #expect(request.isContinuation && request.revision == 1) }
-        try answer(fails ? .unavailable(.stopped) : .done(.range(RangeResult()), revision: 9))
-        #expect(host.heldRevisions.isEmpty && results.value == [fails ? "stopped" : "done"])
+    @Test func hashDependsNeitherOnPagesNorOnARestart() throws {
+        let (whole, paged) = (try hash(keysPerPage: 10), try hash(keysPerPage: 2, restartsAtStep: 2))
+        #expect(whole.hash == paged.hash && whole.revision == 6 && paged.revision == 6)
     }
 }

@@ -5,11 +5,13 @@ import Testing
 
 @Suite("A cancellable read")
 struct CancellableReadTests {
-    @Test func cancellingFreesTheRequestAndReachesACopyThatIsRunning() throws {
-        let read = CancellableRead(.range(RangeRequest(KeyRange([1], .open))), number: 1)
-        guard case .read(let running) = try #require(read.request) else { return #expect(Bool(false)) }
+    @Test func cancellingFreesTheCursor() {
+        weak var cursor: ReadCursor?
+        let read = CancellableRead(.read(ReadCursor(.range(RangeRequest(KeyRange([1], .open)))), number: 1))
+        if case .read(let queued, _) = read.request { cursor = queued }
+        #expect(cursor != nil)
         read.cancel()
-        #expect(read.request == nil && running.cancellation?.isCancelled == true)
+        #expect(read.request == nil && cursor == nil)
     }
 
     @Test func onlyAShortSingleKeyIsReadWithoutCancellation() {

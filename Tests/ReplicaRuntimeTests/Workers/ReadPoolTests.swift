@@ -36,7 +36,8 @@ final class ReadPoolTests {
             threadsAllowed.change { $0 -= 1 }
             return threadsAllowed.value >= 0 && WorkerThread.startDetached(name: name, run)
         }
-        pool = ReadPool(name: "read", maxThreads: 4, maxQueued: 1000, environment)
+        pool = ReadPool(name: "read", maxThreads: 4, environment)
+        try pool.resume()
     }
 
     deinit {
@@ -80,15 +81,9 @@ final class ReadPoolTests {
         try await runFastJobs()
     }
 
-    @Test func readsAreHandedBackIfNoThreadCanStartAndShareOneThatCan() async throws {
-        let handedBack = Shared(0)
-        pool.onUnavailable.set { jobs in handedBack.change { $0 += jobs.count } }
+    @Test func residentThreadRunsAllReadsIfNoOtherCanStart() async throws {
         threadsAllowed.change { $0 = 0 }
-        pool.submit(jobs(9))
-        #expect(handedBack.value == 9)
-        threadsAllowed.change { $0 = 1 }
-        try await submitAndAwaitStart(jobs(9) { usleep(1000) })
-        #expect(handedBack.value == 9)
+        for _ in 1...3 { try await submitAndAwaitStart(jobs(9) { usleep(1000) }) }
     }
 
     @Test func resultsOfAFewKilobytesCountAgainstTheMailboxLimit() async throws {
@@ -101,7 +96,7 @@ final class ReadPoolTests {
             pool.submit(jobs(3))
             pool.suspend()
             pool.submit(jobs(1))
-            pool.resume()
+            try pool.resume()
             try await eventually(seconds: 60) { [started] in started.value == 4 * round }
         }
     }

@@ -25,8 +25,9 @@ struct DetachedReadTests {
         try store.apply(.operation(.put(PutRequest(key: [key], value: [UInt8](repeating: value, count: 200)))))
     }
 
-    private func result(of read: DetachedRead, on file: RevisionReader) throws -> Result<OperationResult, MVCCError>? {
-        if case .finished(let result) = try read.run(on: file).outcome { result } else { nil }
+    private func result(of read: SteppedRead, on file: RevisionReader) throws -> Result<OperationResult, MVCCError>? {
+        try read.step(on: file)
+        return read.result
     }
 
     @Test(
@@ -47,48 +48,32 @@ struct DetachedReadTests {
                 try store.apply(commands.next(&random, current: store.model.current, compacted: store.model.compacted))
             }
         }
-        var (now, changesWithinReads): (Int64, Bool) = (0, true)
+        var now: Int64 = 0
         let file = try open {
-            if changesWithinReads, random.chance(10) { #expect(throws: Never.self) { try change() } }
+            if random.chance(10) { #expect(throws: Never.self) { try change() } }
             now += Int64(random.below(3_000_000))
             return now
         }
-        var pending: [(read: DetachedRead, expected: Result<OperationResult, MVCCError>)] = []
+        var pending: [SteppedRead] = []
         var (findings, finished) = ([ReadFindings](), 0)
         for _ in 0..<700 {
-            var limits = ReadLimits()
-            if random.chance(30) {
-                (limits.bufferedKeys, limits.keysPerCountStep) = (random.below(8), Int64(1 + random.below(4)))
-            }
-            var request = commands.range(&random, current: store.model.current, compacted: store.model.compacted)
-            switch random.below(12) {
+            let request = commands.range(&random, current: store.model.current, compacted: store.model.compacted)
+            switch random.below(16) {
             case 0, 1:
-                pending.append((store.stateMachine.detach(.range(request), limits: limits), store.model.read(.range(request))))
+                pending.append(SteppedRead(.range(request), store))
             case 2:
                 let compare = Compare(commands.keyRange(&random), .less, .version(Int64(random.below(4))))
                 let txn = Operation.txn(
                     Txn(compares: [compare], success: [.range(request)], failure: [.range(RangeRequest(compare.range))]))
-                pending.append((store.stateMachine.detach(txn, limits: limits), store.model.read(txn)))
-            case 3...5 where !pending.isEmpty:
-                let (read, expected) = pending.remove(at: random.below(pending.count))
-                let (outcome, found) = try read.run(on: file)
-                findings.append(found)
-                switch outcome {
-                case .finished(let result):
-                    try #require(result == expected, "\(read.operation)")
-                    finished += 1
-                case .compacted: #expect(read.oldestRevision < store.model.compacted)
-                case .unindexed, .tooLarge: #expect(read.limits.bufferedKeys < 8)
-                }
+                pending.append(SteppedRead(txn, store))
+            case 7...12 where !pending.isEmpty:
+                let read = pending.remove(at: random.below(pending.count))
+                read.cursor.pageLimit = RangeLimit(keys: 1 + random.below(6))
+                findings.append(try read.step(on: file))
+                if read.result == nil { pending.append(read) } else { finished += 1 }
+                try #require(read.result ?? read.expected == read.expected, "\(read.cursor.operation)")
             // A stale key in the cache would change the results of later writes.
             case 6 where !findings.isEmpty: store.stateMachine.learn(findings.remove(at: random.below(findings.count)))
-            case 7:
-                (limits.listedKeys, limits.countSteps, changesWithinReads) = (1 + random.below(4), random.below(2), false)
-                if random.chance(50) { request.isCountOnly = true }
-                try #require(
-                    try store.readInChunks(.range(request), on: file, limits: limits) == store.model.read(.range(request)),
-                    "\(request)")
-                changesWithinReads = true
             default: try change()
             }
         }
@@ -101,12 +86,12 @@ struct DetachedReadTests {
     func missingValueIsCorruptionAndNotAnEmptyValue(range: KeyRange) throws {
         try put(1, 1)
         try store.fixture.flush()
-        let read = store.stateMachine.detach(.range(RangeRequest(range)))
+        let read = SteppedRead(.range(RangeRequest(range)), store)
         try store.fixture.close()
         let writer = try Connection(store.path, as: .stateWriter)
         defer { writer.close() }
         try writer.execute("DELETE FROM revisions")
-        let error = #expect(throws: StorageError.self) { try read.run(on: open()) }
+        let error = #expect(throws: StorageError.self) { try read.step(on: open()) }
         guard case .corrupted = error else { throw StorageError.failed("\(String(describing: error))") }
     }
 
@@ -116,12 +101,12 @@ struct DetachedReadTests {
         try store.fixture.flush()
         var request = RangeRequest(KeyRange([1]))
         request.revision = revision
-        let read = store.stateMachine.detach(.range(request))
+        let read = SteppedRead(.range(request), store)
         try store.fixture.close()
         let writer = try Connection(store.path, as: .stateWriter)
         defer { writer.close() }
         try writer.execute("DELETE FROM revisions WHERE revision = \(missing)")
-        #expect(throws: StorageError.self) { try read.run(on: open()) }
+        #expect(throws: StorageError.self) { try read.step(on: open()) }
         let history = BufferedMVCCTable.HistoryRequest(
             first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9, maxBytes: .max)
         #expect(throws: StorageError.self) { try open().changes(history) }
@@ -164,17 +149,18 @@ struct DetachedReadTests {
         }
     }
 
-    @Test func compactionEndsReadUnlessItsRowsAreRetained() throws {
+    @Test func compactionRestartsReadUnlessItsRowsAreRetained() throws {
         try put(1, 1)
         try store.fixture.flush()
         let operation = Operation.range(RangeRequest(KeyRange([1])))
-        let (read, expected) = (store.stateMachine.detach(operation), store.model.read(operation))
+        let (read, overtaken) = (SteppedRead(operation, store), SteppedRead(operation, store))
         try put(1, 2)
         try store.apply(.compact(revision: store.model.current))
         try store.fixture.flush()
-        #expect(try result(of: read, on: open(isRetained: true)) == expected)
+        #expect(try result(of: read, on: open(isRetained: true)) == read.expected)
         while try store.fixture.store.compactStep() {}
-        guard case .compacted = try read.run(on: open()).outcome else { throw StorageError.failed("the read has a result") }
+        #expect(try result(of: overtaken, on: open()) == nil)
+        #expect(try result(of: overtaken, on: open()) == store.model.read(operation))
     }
 
     @Test func transactionFromBeforeFlushIsNotShared() throws {
@@ -182,7 +168,7 @@ struct DetachedReadTests {
         for value in 1...2 as ClosedRange<UInt8> {
             try put(1, value)
             try store.fixture.flush()
-            #expect(try result(of: store.stateMachine.detach(operation), on: file) == store.model.read(operation))
+            #expect(try result(of: SteppedRead(operation, store), on: file) == store.model.read(operation))
         }
     }
 
@@ -191,7 +177,7 @@ struct DetachedReadTests {
         try put(1, 1)
         try store.fixture.restart()
         let operation = Operation.range(RangeRequest(KeyRange([1])))
-        let findings = try store.stateMachine.detach(operation).run(on: open()).findings
+        let findings = try SteppedRead(operation, store).step(on: open())
         #expect(!store.stateMachine.isInMemory(operation))
         store.stateMachine.learn(findings)
         #expect(store.stateMachine.isInMemory(operation))
@@ -201,17 +187,31 @@ struct DetachedReadTests {
         #expect(!store.stateMachine.isInMemory(operation))
     }
 
-    @Test("A page takes only the buffered keys that it needs, and leaves the count for the next one")
-    func pageHasSmallOverlayAndKnowsNextCount() throws {
+    @Test func pageLeavesTheCountForTheNextOne() throws {
         for key in 1...100 as ClosedRange<UInt8> { try put(key, key) }
         var request = RangeRequest(KeyRange([1], .open))
         request.limit = 10
         _ = try store.read(request)
         (request.range.start, request.revision) = ([10, 0], store.model.current)
         try put(200, 1)
-        let read = store.stateMachine.detach(.range(request))
-        #expect(read.overlays.map(\.entries.count) == [11] && read.counts.map(\.known) == [90])
+        let read = SteppedRead(.range(request), store)
+        #expect(store.stateMachine.mvccTable.snapshot().pageCounts.count(of: request.range, at: request.revision) == 90)
         #expect(try result(of: read, on: open()) == store.model.read(.range(request)))
+    }
+
+    @Test func countFillsTheIndexEvenIfAFlushHasOvertakenIt() throws {
+        let puts = (0..<3000).map { Operation.put(PutRequest(key: [1, UInt8($0 / 100), UInt8($0 % 100)], value: [])) }
+        try store.apply(.operation(.txn(Txn(success: puts))))
+        var request = RangeRequest(KeyRange([], .open))
+        request.isCountOnly = true
+        let read = SteppedRead(.range(request), store)
+        try put(2, 1)
+        try store.fixture.flush()
+        let findings = try read.step(on: open())
+        try put(3, 1)
+        store.stateMachine.learn(findings)
+        let known = try #require(store.stateMachine.mvccTable.snapshot().countIndex.count(request.range))
+        #expect(read.result == read.expected && known.count == 3002 && known.rest.isEmpty)
     }
 
     @Test func prefetchAcceptsAnyEntry() throws {

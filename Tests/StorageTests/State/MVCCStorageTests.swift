@@ -41,31 +41,9 @@ final class MVCCFixture {
     func read(_ request: RangeRequest) throws -> Result<OperationResult, MVCCError>? {
         let file = try RevisionReader(StateReader(path: path, as: .pooledReader), now: { 0 }, isRetained: { _ in false })
         defer { file.close() }
-        var indexed: [KeyRange] = []
-        while true {
-            let (outcome, findings) = try stateMachine.detach(.range(request), indexed: indexed).run(on: file)
-            stateMachine.learn(findings)
-            switch outcome {
-            case .finished(let result): return result
-            case .compacted: return nil
-            case .tooLarge: return try readInChunks(.range(request), on: file)
-            case .unindexed(let range):
-                indexed.append(range)
-                while let bucket = stateMachine.uncountedBucket(in: range) { try stateMachine.index(bucket) }
-            }
-        }
-    }
-
-    func readInChunks(_ operation: Operation, on file: RevisionReader, limits: ReadLimits = ReadLimits()) throws -> Result<
-        OperationResult, MVCCError
-    > {
-        let snapshot = PagedSnapshot<StorageError>(at: model.current, pageLimit: RangeLimit(keys: limits.listedKeys)) {
-            [stateMachine] (query, revision) throws(StorageError) in
-            let chunk: DetachedChunk<StorageError> = stateMachine.detach(query, at: revision, limits: limits)
-            guard let page = try chunk.run(on: file) else { throw .failed("compacted") }
-            return page
-        }
-        return try MVCCStore(table: snapshot, current: model.current, compacted: model.compacted).read(operation)
+        let read = SteppedRead(.range(request), self)
+        while read.result == nil { stateMachine.learn(try read.step(on: file)) }
+        return read.result
     }
 
     func compareReads(_ random: inout SeededGenerator, _ commands: RandomCommands) throws {
@@ -107,6 +85,33 @@ final class MVCCFixture {
             request.revision = revision
             #expect(try stateMachine.read(.range(request)) == model.read(.range(request)))
         }
+    }
+}
+
+/// A cursor whose next step is detached already, and the result that the model gives for it.
+final class SteppedRead {
+    let cursor: ReadCursor
+    private(set) var expected: Result<OperationResult, MVCCError>
+    private(set) var result: Result<OperationResult, MVCCError>?
+    private let store: MVCCFixture
+    private var next: DetachedStep
+    private var assembler = ResultAssembler()
+
+    init(_ operation: Operation, _ store: MVCCFixture) {
+        (cursor, expected, self.store) = (ReadCursor(operation), store.model.read(operation), store)
+        next = store.stateMachine.detachStep(of: cursor)
+    }
+
+    @discardableResult
+    func step(on file: RevisionReader) throws -> ReadFindings {
+        let (page, findings) = try file.run(next)
+        do { result = assembler.add(try page.get()).map { .success($0) } } catch { result = .failure(error) }
+        if !cursor.hasBegun {
+            #expect(cursor.oldestRevision < store.model.compacted)
+            expected = store.model.read(cursor.operation)
+        }
+        if result == nil { next = store.stateMachine.detachStep(of: cursor) }
+        return findings
     }
 }
 
@@ -234,7 +239,7 @@ struct MVCCStorageTests {
         let compare = Compare(KeyRange([1]), .notEqual, .value([]))
         let file = try RevisionReader(StateReader(path: path, as: .pooledReader), now: { 0 }, isRetained: { _ in false })
         defer { file.close() }
-        let (_, findings) = try store.stateMachine.detach(.txn(Txn(compares: Array(repeating: compare, count: 50)))).run(on: file)
+        let findings = try SteppedRead(.txn(Txn(compares: Array(repeating: compare, count: 50))), store).step(on: file)
         #expect((1 << 20..<4 << 20).contains(findings.bytes))
     }
 

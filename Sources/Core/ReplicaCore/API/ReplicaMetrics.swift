@@ -116,11 +116,10 @@ package struct MVCCMetrics: Sendable {
         if add(result) > 1 { transactions += 1 }
     }
 
-    /// Counts a read, once regardless of the number of chunks in its response. A transaction is assumed to take its success
-    /// branch.
+    /// A transaction is assumed to take its success branch.
     mutating func count(read operation: Operation) {
         switch operation {
-        case .range(let request): ranges += request.isContinuation ? 0 : 1
+        case .range: ranges += 1
         case .txn(let txn):
             for nested in txn.success { count(read: nested) }
             if txn.success.count > 1 { transactions += 1 }

@@ -14,6 +14,16 @@ package enum MVCCResult<Value: Sendable>: Sendable {
         case .failure(let error): self = .refused(error, revision: revision)
         }
     }
+
+    /// Returns nil if `transform` does.
+    package func compactMap<Other>(_ transform: (Value) -> Other?) -> MVCCResult<Other>? {
+        switch self {
+        case .done(let value, let revision): transform(value).map { .done($0, revision: revision) }
+        case .refused(let error, let revision): .refused(error, revision: revision)
+        case .denied: .denied
+        case .unavailable(let reason): .unavailable(reason)
+        }
+    }
 }
 
 /// The result of a lease keep-alive or time-to-live request.

@@ -94,7 +94,7 @@ package protocol StateQueue: AnyObject {
     /// Result: `read`, even if it is cancelled.
     func read(_ request: V2Read) -> any Cancellable
     /// Result: `v3Read`, unless it is cancelled. Returns nil if it is too small to be worth cancelling.
-    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)?
+    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)?
     /// Result: `watch` or `watchRefused`. In both cases the path is watched until `unwatch`.
     func watch(_ lookup: V2WatchLookup) -> any Cancellable
     func unwatch(_ path: TreePath)

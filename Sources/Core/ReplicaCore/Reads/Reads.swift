@@ -11,7 +11,7 @@ package final class Reads: ReplicaComponent {
     /// The step that follows when the read index is applied.
     private enum Continuation {
         case v2(V2Read, (ReadResult) -> Void)
-        case v3(Operation, (MVCCResult<OperationResult>) -> Void)
+        case v3(ReadCursor, (MVCCResult<ReadPage>) -> Void)
         case barrier((Unavailable?) -> Void)
         /// Work of the replica itself. It runs within the update, and is dropped if the round fails.
         case action(() -> Void)
@@ -37,7 +37,7 @@ package final class Reads: ReplicaComponent {
 
     /// A v3 read on the apply thread.
     private struct RunningV3Read {
-        let completion: (MVCCResult<OperationResult>) -> Void
+        let completion: (MVCCResult<ReadPage>) -> Void
         let timing: RequestTiming
         let operation: (any Cancellable)?
     }
@@ -155,32 +155,32 @@ package final class Reads: ReplicaComponent {
     // MARK: v3
 
     package func read(
-        _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
+        _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
     ) -> RequestToken {
         func reject(_ reason: Unavailable) -> RequestToken {
             completion(.unavailable(reason))
             return .completed
         }
         if let reason = disk.readRejection { return reject(reason) }
-        metrics.counters.mvcc.count(read: operation)
+        if cursor.client != nil, !cursor.hasBegun { metrics.counters.mvcc.count(read: cursor.operation) }
         let number = newNumber()
         guard isSerializable || skipsReadIndex else {
-            return requestReadIndex(number, .v3(operation, completion)) ? .read(number) : reject(.overloaded)
+            return requestReadIndex(number, .v3(cursor, completion)) ? .read(number) : reject(.overloaded)
         }
-        guard runningV3.count < maxPending else { return reject(.overloaded) }
-        dispatch(operation, number, completion)
+        guard cursor.hasBegun || runningV3.count < maxPending else { return reject(.overloaded) }
+        dispatch(cursor, number, completion)
         return .read(number)
     }
 
     private func dispatch(
-        _ operation: Operation, _ number: UInt64, _ completion: @escaping (MVCCResult<OperationResult>) -> Void,
+        _ cursor: ReadCursor, _ number: UInt64, _ completion: @escaping (MVCCResult<ReadPage>) -> Void,
         after waiter: Waiter? = nil
     ) {
         runningV3[number] = RunningV3Read(
-            completion: completion, timing: dispatchTiming(after: waiter), operation: stateQueue.read(operation, number: number))
+            completion: completion, timing: dispatchTiming(after: waiter), operation: stateQueue.read(cursor, number: number))
     }
 
-    func complete(_ number: UInt64, _ result: MVCCResult<OperationResult>) {
+    func complete(_ number: UInt64, _ result: MVCCResult<ReadPage>) {
         guard let read = runningV3.removeValue(forKey: number) else { return }
         work.add(.v3Read(Reply(read.completion, result, completed(read.timing))))
     }
@@ -236,7 +236,7 @@ package final class Reads: ReplicaComponent {
         case .v2(let request, let completion):
             guard let cached = cachedFile(request) else { return dispatch(request, completion, after: waiter) }
             work.add(.read(Reply(completion, cached, completed(waiter.timing))))
-        case .v3(let operation, let completion): dispatch(operation, number, completion, after: waiter)
+        case .v3(let cursor, let completion): dispatch(cursor, number, completion, after: waiter)
         case .barrier(let completion): work.add(.barrier(Reply(completion, nil, completed(waiter.timing))))
         case .action(let action): action()
         }

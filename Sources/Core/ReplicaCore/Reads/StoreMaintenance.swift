@@ -5,12 +5,10 @@ import MVCC
 package final class StoreMaintenance: ReplicaComponent {
     let context: ReplicaContext
     private let reads: Reads
-    private let v3Watches: V3Watches
 
-    init(_ context: ReplicaContext, _ reads: Reads, _ v3Watches: V3Watches) {
+    init(_ context: ReplicaContext, _ reads: Reads) {
         self.context = context
         self.reads = reads
-        self.v3Watches = v3Watches
     }
 
     /// Space is normally reclaimed when the member is idle. This reclaims it now, concurrently with other requests.
@@ -19,54 +17,27 @@ package final class StoreMaintenance: ReplicaComponent {
         stateQueue.vacuum(awaitsCompaction: awaitsCompaction) { completion(nil) }
     }
 
-    /// The rows of the revision are kept for as long as the scan takes, whatever is compacted meanwhile. That is safe because this
-    /// member sets its pace, not the client, and because no scan begins at a compacted revision.
+    /// Hashes the keys at one revision page by page, so that other requests are not delayed for long.
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
-        let now = v3Watches.revisions
-        let targetRevision = revision == 0 ? now.current : revision
-        // The first chunk is refused if the revision is compacted by then. Any later compaction finds this hold.
-        let held = max(targetRevision, now.compacted)
-        stateQueue.holdRevision(held)
-        let sum = KeyValueHash(revision: targetRevision)
-        hash(sum, from: [0], MVCCHash(hash: 0, compacted: now.compacted, revision: targetRevision)) { [self] result in
-            stateQueue.releaseRevision(held)
-            // The apply thread was ahead of this loop, and had already compacted what was the latest revision here.
-            if revision == 0, case .refused(.compacted, _) = result, v3Watches.revisions.current > targetRevision {
-                return hash(revision: 0, completion: completion)
-            }
-            completion(result)
-        }
+        var request = RangeRequest(KeyRange([0], .open))
+        request.revision = revision
+        hashNextPage(ReadCursor(.range(request)), onto: nil, completion)
     }
 
-    /// Hashes the keys at one revision chunk by chunk, so that other requests are not delayed for long.
-    private func hash(
-        _ sum: KeyValueHash, from key: [UInt8], _ result: MVCCHash, _ completion: @escaping (MVCCResult<MVCCHash>) -> Void
+    private func hashNextPage(
+        _ cursor: ReadCursor, onto sum: KeyValueHash?, _ completion: @escaping (MVCCResult<MVCCHash>) -> Void
     ) {
-        var request = RangeRequest(KeyRange(key, .open))
-        (request.revision, request.limit, request.maxChunkBytes) = (result.revision, Self.hashChunkKeys, Self.hashChunkBytes)
-        // Also for the first chunk, which would otherwise count all keys.
-        request.isContinuation = true
-        // A concurrent compaction does not abort the scan.
-        request.isInProgress = key != [0]
-        _ = reads.read(.range(request), isSerializable: true) { [weak self] found in
-            switch found {
-            case .done(.range(let page), let revision):
-                var sum = sum
-                for state in page.keyValues { sum.add(state) }
-                guard page.hasMore, let last = page.keyValues.last, let self else {
-                    var result = result
-                    result.hash = sum.value
-                    return completion(.done(result, revision: revision))
-                }
-                hash(sum, from: last.key + [0], result, completion)
-            case .done: completion(.unavailable(.stopped))
-            case .refused(let error, let revision): completion(.refused(error, revision: revision))
-            case .denied: completion(.denied)
-            case .unavailable(let reason): completion(.unavailable(reason))
+        _ = reads.read(cursor, isSerializable: true) { [weak self] found in
+            var next: KeyValueHash?
+            let result = found.compactMap { page -> MVCCHash? in
+                // Nil if the cursor starts again.
+                guard let compacted = cursor.revisions?.compacted else { return nil }
+                var sum = sum ?? KeyValueHash(revision: cursor.oldestRevision)
+                for case .range(let keys, _) in page.pieces { for state in keys.keyValues { sum.add(state) } }
+                next = sum
+                return page.isLast ? MVCCHash(hash: sum.value, compacted: compacted, revision: cursor.oldestRevision) : nil
             }
+            if let result { completion(result) } else { self?.hashNextPage(cursor, onto: next, completion) }
         }
     }
-
-    private static let hashChunkKeys: Int64 = 512
-    private static let hashChunkBytes = 1 << 20
 }

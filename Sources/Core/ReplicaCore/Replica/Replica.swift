@@ -57,7 +57,7 @@ package final class Replica: ReplicaComponent {
         copies = StateCopies(context)
         snapshots = Snapshots(context, copies, pipeline)
         leadership = LeadershipTransfer(context, membership)
-        maintenance = StoreMaintenance(context, reads, v3Watches)
+        maintenance = StoreMaintenance(context, reads)
         startup = Startup(context, membership, proposals, reads)
         diskMonitor = DiskMonitor(context, pipeline, proposals, copies, v3Watches)
         quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)

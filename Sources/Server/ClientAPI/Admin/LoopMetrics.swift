@@ -9,8 +9,6 @@ struct LoopMetrics: Sendable {
     var healthFailures: UInt64 = 0
     var slowRequests: UInt64 = 0
     var slowReads: UInt64 = 0
-    /// The key counts that `/metrics` has requested, which are excluded from `etcd_mvcc_range_total`.
-    var keyCountRequests: UInt64 = 0
     var connections: UInt64 = 0
     var refusedConnections: UInt64 = 0
     var evictedConnections: UInt64 = 0
@@ -27,7 +25,7 @@ struct LoopMetrics: Sendable {
         v3.add(other.v3)
         checks.merge(other.checks) { $0.adding($1) }
         let counters: [WritableKeyPath<LoopMetrics, UInt64>] = [
-            \.healthSuccesses, \.healthFailures, \.slowRequests, \.slowReads, \.keyCountRequests, \.connections,
+            \.healthSuccesses, \.healthFailures, \.slowRequests, \.slowReads, \.connections,
             \.refusedConnections, \.evictedConnections, \.handshakes, \.rejectedHandshakes, \.bufferedBytes, \.receivedBytes,
             \.sentBytes,
         ]

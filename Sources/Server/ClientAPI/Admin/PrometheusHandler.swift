@@ -20,7 +20,6 @@ final class PrometheusHandler {
     /// The count in progress.
     private var keyCount: EventLoopFuture<UInt64?>?
     var grpc: GRPCRouter?
-    private var keyCountRequests: UInt64 = 0
     /// The metrics of all loops, for the page that is being written.
     private var totals = LoopMetrics()
     private let shared: SharedClientState
@@ -54,8 +53,7 @@ final class PrometheusHandler {
         keyCount = count.futureResult
         var all = RangeRequest(KeyRange([], .open))
         all.isCountOnly = true
-        keyCountRequests += 1
-        services.context.kv.read(.range(all), isSerializable: true) { [self] result in
+        services.context.kv.readAll(ReadCursor(.range(all)), isSerializable: true) { [self] result in
             let keys: UInt64? = if case .done(.range(let counted), _) = result { UInt64(counted.count) } else { nil }
             keyCount = nil
             timer.cancel()
@@ -68,7 +66,7 @@ final class PrometheusHandler {
 
     var ownMetrics: LoopMetrics {
         var own = LoopMetrics(v2Requests: requests.byMethod, checks: readiness?.outcomes ?? [:])
-        (own.healthSuccesses, own.healthFailures, own.keyCountRequests) = (health.successes, health.failures, keyCountRequests)
+        (own.healthSuccesses, own.healthFailures) = (health.successes, health.failures)
         if let services {
             let metrics = services.context.metrics
             (own.methods, own.v3) = (services.metrics.map(\.counts), metrics.counts)
@@ -339,9 +337,7 @@ final class PrometheusHandler {
             help: "Size limit of the state database, set by the quota or else by the disk, in bytes.")
         if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.") }
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
-        let ranges = shared.reportedRanges.max(
-            counters.ranges - min(counters.ranges, totals.keyCountRequests), ordering: .relaxed
-        ).newValue
+        let ranges = counters.ranges
         // Monitoring templates for etcd 3.4 still use the second name.
         for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
             page.writeMetric(

@@ -67,27 +67,18 @@ final class ServiceContext {
         try authorizer.authorize(caller, permission)
     }
 
-    /// Executes a read, and denies it if the caller has lost permission by the time it completes.
+    /// Executes a read with a small result, and denies it if the caller has lost permission by the time it completes.
     func read(
         _ operation: Operation, isSerializable: Bool, _ caller: V3Caller,
         _ completion: @escaping (MVCCResult<OperationResult>) -> Void
     ) {
-        let token = kv.read(operation, isSerializable: isSerializable) { [authorizer, replica] result in
+        kv.readAll(caller.makeCursor(operation), isSerializable: isSerializable) { [self] in
+            withdraw($0, onCancelOf: caller)
+        } completion: { [authorizer, replica] result in
             caller.trace.add(replica.takeTiming())
             if case .done = result, !authorizer.mayStillRead(caller, operation) { return completion(.denied) }
             completion(result)
         }
-        withdraw(token, onCancelOf: caller)
-    }
-
-    /// Reserves memory for a response that is about to be built. The transport keeps the reservation until the response is sent.
-    ///
-    /// - Returns: Nil if the call has to wait. `resume` is then called on its turn, unless the caller cancels first.
-    func reserveResponse(bytes: Int, for caller: V3Caller, resume: @escaping (MemoryReservation) -> Void) -> MemoryReservation? {
-        if caller.isCancelled { return nil }
-        let reservation = MemoryReservation(in: budget, for: .forResponse(bytes: bytes), address: caller.address)
-        caller.reservation = reservation
-        return reservation.grow(to: bytes) { [weak reservation] in reservation.map(resume) } ? reservation : nil
     }
 
     /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.

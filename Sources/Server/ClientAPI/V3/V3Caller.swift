@@ -1,6 +1,7 @@
 import Auth
 import Background
 import HTTPTransport
+import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
@@ -65,6 +66,8 @@ final class V3Caller {
 
     /// Held by a JSON call until it ends, if their number is limited.
     var slot: FairSemaphore.Permit?
+
+    func makeCursor(_ operation: Operation) -> ReadCursor { ReadCursor(operation, client: address) }
 
     var trace = RequestTrace()
     /// The metrics that the call is counted in, until it ends.

@@ -18,9 +18,9 @@ package protocol KVBackend: AnyObject {
     @discardableResult
     func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void) -> RequestToken
 
-    /// Runs a read-only `operation`. Unless `isSerializable` is set, it waits for ReadIndex first.
+    /// Runs the next step of `cursor`. Unless `isSerializable` is set, it waits for ReadIndex first.
     @discardableResult
-    func read(_ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void)
+    func read(_ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void)
         -> RequestToken
 
     /// Completes when everything that was committed before the call is applied on this member, or with the reason why that cannot
@@ -50,4 +50,23 @@ package protocol KVBackend: AnyObject {
     func resume(_ stream: WatchStreamToken)
     /// Closes the stream. The sink receives no further calls.
     func close(_ stream: WatchStreamToken)
+}
+
+extension KVBackend {
+    /// Runs all steps of a read whose result is small.
+    ///
+    /// - Parameter onStep: Receives the token of each step that is pending.
+    package func readAll(
+        _ cursor: ReadCursor, isSerializable: Bool, onStep: @escaping (RequestToken) -> Void = { _ in },
+        completion: @escaping (MVCCResult<OperationResult>) -> Void
+    ) {
+        var assembler = ResultAssembler()
+        func step(isSerializable: Bool) {
+            let token = read(cursor, isSerializable: isSerializable) { result in
+                if let whole = result.compactMap({ assembler.add($0) }) { completion(whole) } else { step(isSerializable: true) }
+            }
+            if token != .completed { onStep(token) }
+        }
+        step(isSerializable: isSerializable)
+    }
 }

@@ -11,7 +11,7 @@ import V2Store
 /// Passes the replica's requests to its worker threads. Confined to the event loop.
 final class WorkerQueues: LogQueue, StateQueue {
     /// Nil until the replica starts.
-    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.v3Reads.prefetches) } } }
+    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.v3Reads.points) } } }
     private var prefetcher: Prefetcher?
     /// The v3 reads of this tick, which share one wake-up of the apply thread.
     private var batchedReads: [V3Reads.Request] = []
@@ -80,7 +80,7 @@ final class WorkerQueues: LogQueue, StateQueue {
             number: request.number, path: request.path, isRecursive: request.isRecursive, encoder: request.encoder,
             cancellation: CancellationToken(), deadline: WallClock.monotonic + requestTimeout)
         if let worker = threads?.applyWorker {
-            prefetcher?.prefetch(request.path, on: worker.v3Reads.points) { worker.submit(.read(listing)) }
+            prefetcher?.prefetch(request.path) { worker.submit(.read(listing)) }
         }
         return listing.cancellation
     }
@@ -93,9 +93,9 @@ final class WorkerQueues: LogQueue, StateQueue {
         return scan.cancellation
     }
 
-    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
-        guard V3Reads.isPointRead(operation) else { return submit(CancellableRead(operation, number: number)) }
-        addToBatch(.read(V3Reads.ClientRead(number: number, operation: operation)))
+    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)? {
+        guard V3Reads.isPointRead(cursor.operation) else { return submit(CancellableRead(.read(cursor, number: number))) }
+        addToBatch(.read(cursor, number: number))
         return nil
     }
 

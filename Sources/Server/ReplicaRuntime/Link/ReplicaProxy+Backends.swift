@@ -76,8 +76,8 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     @discardableResult
     package func read(
-        _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
-    ) -> RequestToken { call(completion) { $0.replica.reads.read(operation, isSerializable: isSerializable, completion: $1) } }
+        _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
+    ) -> RequestToken { call(completion) { $0.replica.reads.read(cursor, isSerializable: isSerializable, completion: $1) } }
 
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {

@@ -70,6 +70,7 @@ struct OpenedStores: @unchecked Sendable {
             reader: stateReader, historyEvents: configuration.historyEvents,
             historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
+        stateMachine.maxResponseBytes = configuration.maxResponseBytes
         stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }
         let archiveWorker =
             history.isRecording

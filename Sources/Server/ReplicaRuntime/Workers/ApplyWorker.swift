@@ -123,9 +123,7 @@ final class ApplyWorker: @unchecked Sendable {
         self.mailbox = mailbox
         self.fail = fail
         let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
-        v3Reads = V3Reads(environment) { [inbox] request in
-            if let request { inbox.submit(.readV3([request])) } else { inbox.wake() }
-        }
+        v3Reads = V3Reads(environment) { [inbox] in inbox.wake() }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }
 
@@ -146,6 +144,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     func run() {
         do {
+            try v3Reads.resume()
             var isStopping = false
             while !isStopping {
                 isStopping = try process(inbox.takeAll(timeoutMilliseconds: waitMilliseconds))
@@ -213,7 +212,7 @@ final class ApplyWorker: @unchecked Sendable {
         case .unwatch(let path): stateMachine.watched.remove(path)
         case .readV3(let requests):
             for request in requests {
-                if let message = try v3Reads.handle(request, stateMachine, reader) { append(message, to: &messages) }
+                if let message = try v3Reads.handle(request, stateMachine) { append(message, to: &messages) }
             }
         case .stopLoadingPrevious: stateMachine.wantsPrevious = false
         case .leaseKeys(let query): try read(query, &messages)
@@ -347,6 +346,7 @@ final class ApplyWorker: @unchecked Sendable {
             old.watched, old.wantsPrevious, old.localMember
         )
         (stateMachine.isRecording, stateMachine.largeDeletionLimit) = (old.isRecording, old.largeDeletionLimit)
+        stateMachine.maxResponseBytes = old.maxResponseBytes
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
         guard stateMachine.applied == manifest.position else {
@@ -356,7 +356,7 @@ final class ApplyWorker: @unchecked Sendable {
                     "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)"
             )
         }
-        v3Reads.resume()
+        try v3Reads.resume()
         done()
         messages.append(.installed(AppliedState(stateMachine)))
     }

@@ -71,7 +71,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Whether an MVCC compaction, possibly from before a restart, may have left rows to delete.
     private var isCompacting = true
-    /// Whether a chunked read or a transfer still pins some of those rows.
+    /// Whether a read or a transfer still pins some of those rows.
     private var isHistoryPinned = false
     /// The nanoseconds of work that the compaction is still owed for the last flush.
     private var compactionDebt: Int64 = 0
@@ -321,7 +321,7 @@ final class FlushWorker: @unchecked Sendable {
             }
             let compacted = store.state.revisions.compacted
             let (start, rows) = (WallClock.monotonic, store.compactedRows)
-            let removable = revisionPins.claimRemovable(of: compacted, at: start)
+            let removable = revisionPins.claimRemovable(of: compacted)
             isHistoryPinned = removable < compacted
             isCompacting = try store.compactStep(upTo: removable) { WallClock.monotonic - start > StepSize.targetNanoseconds / 2 }
             compactionReport.recordStep(

@@ -64,7 +64,6 @@ final class ReplicaThreads: Sendable {
         flushWorker.beginShutdown()
         scanWorker.stop()
         inspector.stop()
-        applyWorker.v3Reads.scanWorker.stop()
         log.stop()
         logThread.join()
         applyWorker.submit(.stop)

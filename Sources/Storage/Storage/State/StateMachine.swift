@@ -22,6 +22,8 @@ package final class StateMachine {
     /// This member. Ranges in other members' transactions are not evaluated, because no client
     /// here awaits them. Nil evaluates all.
     package var localMember: MemberID?
+    /// The limit on the ranges and previous states in the response to a write. The server takes it from its memory budget.
+    package var maxResponseBytes = 64 << 20
     /// Whether write buffers carry what `HistoryWriter` needs. Set it before applying anything.
     package var isRecording: Bool {
         get { tree.table.isRecording }
@@ -187,7 +189,8 @@ package final class StateMachine {
         mvccStore.table.time = entry.payload.time
         mvccStore.table.client = entry.payload.client
         let isLocal = localMember.map { $0 == entry.payload.proposer.member } ?? true
-        let applied = try mvccStore.apply(command, wantsPrevious: wantsPrevious, wantsRanges: isLocal)
+        let applied = try mvccStore.apply(
+            command, wantsPrevious: wantsPrevious, wantsRanges: isLocal, maxResponseBytes: maxResponseBytes)
         largeDeletions = applied.largeDeletions
         return .revisions(applied.outcome, events: applied.events, revision: mvccStore.current)
     }
@@ -347,12 +350,12 @@ package final class StateMachine {
     package var revisions: (current: Int64, compacted: Int64) { (mvccStore.current, mvccStore.compacted) }
     package var skippedRevisions: Range<Int64> { mvccStore.skipped }
 
+    var readableRevisions: ReadableRevisions { mvccStore.readableRevisions }
     var mvccTable: BufferedMVCCTable { mvccStore.table }
 
-    /// Evaluates a range or a read-only transaction on this thread; see also `detach`. Returns nil if the response would exceed
-    /// `maxBytes`.
-    package func read(_ operation: Operation, maxBytes: Int = .max) throws(StorageError) -> Result<OperationResult, MVCCError>? {
-        try reader.withSnapshot { () throws(StorageError) in try mvccStore.read(operation, maxBytes: maxBytes) }
+    /// Evaluates a range or a read-only transaction on this thread.
+    package func read(_ operation: Operation) throws(StorageError) -> Result<OperationResult, MVCCError> {
+        try reader.withSnapshot { () throws(StorageError) in try mvccStore.read(operation) }
     }
 
     /// The number of live keys.

@@ -141,50 +141,31 @@ final class SimulatedApplyThread: StateQueue {
         return SimulatedLoop.Handle()
     }
 
-    func read(_ operation: Operation, number: UInt64) -> (any Cancellable)? {
-        read(operation, number: number, indexed: [], isLong: false)
-        return nil
-    }
-
-    /// - Parameter isLong: Whether the read has exceeded its limits, and now runs without any.
-    private func read(_ operation: Operation, number: UInt64, indexed: [KeyRange], isLong: Bool) {
+    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)? {
         submit { [self] (member) throws(StorageError) in
             let machine = member.stateMachine
-            let revision = machine.revisions.current
-            let expected = world.checks.revisions.result(of: operation, at: machine.revisions)
-            func finish(_ result: Result<OperationResult, MVCCError>) {
-                if let expected, result != expected {
-                    world.checks.report("reads at a revision", "\(loop.id) read \(result) for \(operation) at \(revision)")
-                }
-                loop.post(.v3Read(number: number, MVCCResult(result, revision: revision)))
+            if !cursor.hasBegun {
+                cursor.pin = ReadCheck(expected: world.checks.revisions.result(of: cursor.operation, at: machine.revisions))
             }
-            if machine.isInMemory(operation), let result = try machine.read(operation) { return finish(result) }
-            let detached = machine.detach(operation, limits: isLong ? .unlimited : drawLimits(), indexed: indexed)
-            readPool.run { [self] (file) throws(StorageError) in
-                let (outcome, findings) = try detached.run(on: file)
-                switch outcome {
-                case .finished(let result):
-                    readPool.deliver(findings)
-                    finish(result)
-                case .compacted:
-                    world.count("reads overtaken by a compaction")
-                    read(operation, number: number, indexed: indexed, isLong: isLong)
-                case .unindexed(let range):
-                    submit { (member) throws(StorageError) in
-                        let machine = member.stateMachine
-                        while let bucket = machine.uncountedBucket(in: range) { try machine.index(bucket) }
-                    }
-                    read(operation, number: number, indexed: indexed + [range], isLong: isLong)
-                case .tooLarge: read(operation, number: number, indexed: indexed, isLong: true)
+            cursor.pageLimit = RangeLimit(keys: 1 + loop.random.below(6))
+            var check = cursor.pin as? ReadCheck
+            func post(_ page: Result<ReadPage, MVCCError>, _ revision: Int64) {
+                if let wrong = check?.findWrongResult(after: page) {
+                    world.checks.report("reads at a revision", "\(loop.id) read \(wrong) for \(cursor.operation) at \(revision)")
                 }
+                cursor.pin = check
+                if !cursor.hasBegun { world.count("reads overtaken by a compaction") }
+                loop.post(.v3Read(number: number, MVCCResult(page, revision: revision)))
+            }
+            if let page = try machine.readFromMemory(cursor) { return post(page, machine.revisions.current) }
+            let step = machine.detachStep(of: cursor)
+            readPool.run { [readPool] (file) throws(StorageError) in
+                let (page, findings) = try file.run(step)
+                readPool.deliver(findings)
+                post(page, step.revision)
             }
         }
-    }
-
-    private func drawLimits() -> ReadLimits {
-        var limits = ReadLimits()
-        (limits.bufferedKeys, limits.keysPerCountStep) = (loop.random.below(20), Int64(1 + loop.random.below(10)))
-        return limits
+        return nil
     }
 
     func readLeaseKeys(_ query: LeaseKeyQuery) {
@@ -256,10 +237,18 @@ final class SimulatedApplyThread: StateQueue {
     func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) { loop.execute(completion) }
 }
 
-extension ReadLimits {
-    fileprivate static var unlimited: ReadLimits {
-        var limits = ReadLimits()
-        (limits.bufferedKeys, limits.listedKeys, limits.countSteps, limits.responseBytes) = (.max, .max, .max, .max)
-        return limits
+/// Compares the pages of a read with the model. It travels as the cursor's pin; without a real one, compactions overtake reads.
+private struct ReadCheck {
+    /// Nil if the model was at another revision.
+    let expected: Result<OperationResult, MVCCError>?
+    var assembler = ResultAssembler()
+
+    mutating func findWrongResult(after page: Result<ReadPage, MVCCError>) -> Result<OperationResult, MVCCError>? {
+        let result: Result<OperationResult, MVCCError>? =
+            switch page {
+            case .success(let page): assembler.add(page).map { .success($0) }
+            case .failure(let error): .failure(error)
+            }
+        return expected == nil || result == expected ? nil : result
     }
 }

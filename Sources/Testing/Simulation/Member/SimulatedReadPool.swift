@@ -10,7 +10,7 @@ final class SimulatedReadPool {
 
     func run(_ job: @escaping (RevisionReader) throws(StorageError) -> Void) {
         loop.run(after: drawDelay()) { [loop] (member) throws(StorageError) in
-            // The clock makes a read renew its transaction after some of its rows.
+            // The clock makes a read yield after some of its rows.
             var now: Int64 = 0
             func readClock() -> Int64 {
                 now += 1_500_000

@@ -47,8 +47,11 @@ extension World {
     ) -> RequestToken {
         guard World.isMVCCKey(key) else { return sendV2(action, key, to: member.replica, completion) }
         guard let command = mvccCommand(action, key) else {
-            return member.replica.reads.read(.range(RangeRequest(KeyRange(Array(key.utf8)))), isSerializable: false) { result in
-                guard case .done(.range(let found), _) = result else { return completion(.success(.unknown)) }
+            return member.replica.reads.read(ReadCursor(.range(RangeRequest(KeyRange(Array(key.utf8))))), isSerializable: false) {
+                result in
+                guard case .done(let page, _) = result, case .range(let found, _) = page.pieces.first else {
+                    return completion(.success(.unknown))
+                }
                 completion(.success(.value(found.keyValues.first.map { Workload.name(of: $0.value) })))
             }
         }

@@ -55,12 +55,22 @@ extension World {
         var request = RangeRequest(KeyRange(drawKey(), random.pick([.single, .open, .before(drawKey())])))
         (request.limit, request.isCountOnly) = (Int64(random.below(4)), random.happens(20))
         if random.happens(40) { request.revision = checks.revisions.current - Int64(random.below(20)) }
+        if random.happens(30) { request.order = .descending }
+        if random.happens(30) { request.target = random.pick([.version, .created, .modified, .value]) }
         var operation = Operation.range(request)
         if random.happens(20) {
             let compare = Compare(KeyRange(drawKey(), .before(drawKey())), .greater, .version(Int64(random.below(3))))
             operation = .txn(Txn(compares: [compare], success: [operation], failure: [.range(RangeRequest(KeyRange(drawKey())))]))
         }
-        _ = member.replica.reads.read(operation, isSerializable: true) { _ in }
+        readPages(of: ReadCursor(operation), on: member)
+    }
+
+    private func readPages(of cursor: ReadCursor, on member: SimulatedMember) {
+        _ = member.replica.reads.read(cursor, isSerializable: true) { [unowned self, weak member] result in
+            guard case .done(let page, _) = result, !page.isLast else { return }
+            count("resumed reads")
+            member?.loop.run(after: 0) { self.readPages(of: cursor, on: $0) }
+        }
     }
 
     private func drawKey() -> [UInt8] { Array("x\(random.below(8))".utf8) }

@@ -96,10 +96,7 @@ extension OperationResult {
     private func write(into buffer: inout ByteBuffer, _ header: V3Header, before: Int64, _ hasChanged: inout Bool) {
         buffer.writeHeader(header)
         switch self {
-        case .range(let result):
-            for found in result.keyValues { buffer.writeKeyValue(2, found) }
-            buffer.writeField(3, result.hasMore)
-            buffer.writeField(4, result.count)
+        case .range(let result): buffer.writeRange(result, isLast: true)
         case .put(let previous): if let previous { buffer.writeKeyValue(2, previous) }
         case .deleted(let count, let previous):
             buffer.writeField(2, count)
@@ -128,6 +125,14 @@ extension ByteBuffer {
             out.append(field: 3, header.revision)
             out.append(field: 4, header.term)
         }
+    }
+
+    /// Writes fields of a `RangeResponse`.
+    mutating func writeRange(_ result: RangeResult, isLast: Bool) {
+        for found in result.keyValues { writeKeyValue(2, found) }
+        guard isLast else { return }
+        writeField(3, result.hasMore)
+        writeField(4, result.count)
     }
 
     mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) {

@@ -14,7 +14,6 @@ final class KVService {
             let (request, isSerializable) = try KVRequests.range(message)
             try context.authorizer.checkPermissions(of: caller, to: .range(request))
             context.noteRequest(.range(request), isReadOnly: true, by: caller)
-            if let long = ChunkedRange(request, context, caller, completion) { return long.read(isSerializable: isSerializable) }
             read(.range(request), isSerializable: isSerializable, caller, completion)
         } catch {
             completion(.failure(error))
@@ -59,8 +58,7 @@ final class KVService {
     /// - Parameter proceed: Gets nil if the read failed or took too long.
     private func countKeys(in range: KeyRange, _ caller: V3Caller, then proceed: @escaping (Int64?) -> Void) {
         var count = RangeRequest(range)
-        // The metrics leave out a continuation.
-        (count.isCountOnly, count.isContinuation) = (true, true)
+        count.isCountOnly = true
         var (token, isWaiting) = (RequestToken.completed, true)
         func finish(_ count: Int64?) {
             guard isWaiting else { return }
@@ -71,7 +69,9 @@ final class KVService {
             kv.withdraw(token)
             finish(nil)
         }
-        token = context.kv.read(.range(count), isSerializable: true) { result in
+        context.kv.readAll(ReadCursor(.range(count)), isSerializable: true) {
+            token = $0
+        } completion: { result in
             timer.cancel()
             if case .done(.range(let found), _) = result { finish(found.count) } else { finish(nil) }
         }
@@ -142,9 +142,7 @@ final class KVService {
     }
 
     private func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        context.read(operation, isSerializable: isSerializable, caller) { [context] result in
-            completion(context.makeResponse(result) { found, header in found.encoded(header) })
-        }
+        PagedRead(operation, context, caller, UnaryReadResponse(context, completion)).start(isSerializable: isSerializable)
     }
 
     private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
@@ -173,11 +171,10 @@ extension ServiceContext {
     func makeResponse<Value>(
         _ result: MVCCResult<Value>, _ encode: (Value, V3Header) -> ByteBuffer?
     ) -> Result<ByteBuffer, V3Error> {
-        switch result {
-        case .done(let value, let revision): encode(value, header(revision)).map { .success($0) } ?? .failure(.responseTooLarge)
-        case .refused(let error, _): .failure(V3Error(error))
-        case .denied: .failure(.permissionDenied)
-        case .unavailable(let reason): .failure(V3Error(reason))
+        Result { () throws(V3Error) in
+            let (value, revision) = try result.get()
+            guard let response = encode(value, header(revision)) else { throw .responseTooLarge }
+            return response
         }
     }
 
@@ -185,6 +182,17 @@ extension ServiceContext {
     func withdraw(_ token: RequestToken, onCancelOf caller: V3Caller) {
         if token == .completed { return }
         caller.onCancel { [kv] in kv.withdraw(token) }
+    }
+}
+
+extension MVCCResult {
+    func get() throws(V3Error) -> (Value, revision: Int64) {
+        switch self {
+        case .done(let value, let revision): return (value, revision)
+        case .refused(let error, _): throw V3Error(error)
+        case .denied: throw .permissionDenied
+        case .unavailable(let reason): throw V3Error(reason)
+        }
     }
 }
 

@@ -1,23 +1,16 @@
 import MVCC
 import ReplicaCore
-import Storage
 import Synchronization
 
 /// A request that may wait long for its turn. Cancelling frees it at once, wherever it is queued, because the memory budget of its
 /// client no longer counts it.
 final class CancellableRead: Cancellable, Sendable {
-    private let cancellation = CancellationToken()
     private let pending: Mutex<V3Reads.Request?>
 
-    init(_ operation: Operation, number: UInt64) {
-        pending = Mutex(.read(V3Reads.ClientRead(number: number, operation: operation, cancellation: cancellation)))
-    }
+    init(_ request: V3Reads.Request) { pending = Mutex(request) }
 
     /// Nil once it is cancelled.
     var request: V3Reads.Request? { pending.withLock { $0 } }
 
-    func cancel() {
-        pending.withLock { $0 = nil }
-        cancellation.cancel()
-    }
+    func cancel() { pending.withLock { $0 = nil } }
 }

@@ -28,7 +28,7 @@ struct Prefetcher {
     mutating func prefetch(_ entries: [LogEntry]) {
         guard !entries.isEmpty, isReadingFromDisk() else { return }
         var jobs: [ReadPool.Job] = []
-        for entry in entries.prefix(pool.capacity) {
+        for entry in entries.prefix(pool.roomForHints) {
             var payload = entry.payload
             payload.value = []
             guard payload.size <= Self.maxEntryBytes else { continue }
@@ -41,10 +41,10 @@ struct Prefetcher {
         pool.submit(jobs)
     }
 
-    /// Loads a v2 node on `readers`, and then calls `proceed` on any thread.
-    mutating func prefetch(_ path: TreePath, on readers: ReadPool, then proceed: @escaping @Sendable () -> Void) {
-        guard isReadingFromDisk(), readers.capacity > 0 else { return proceed() }
-        readers.submit([
+    /// Loads a v2 node, and then calls `proceed` on any thread.
+    mutating func prefetch(_ path: TreePath, then proceed: @escaping @Sendable () -> Void) {
+        guard isReadingFromDisk(), pool.roomForHints > 0 else { return proceed() }
+        pool.submit([
             ReadPool.Job { (file) throws(StorageError) in
                 try file.prefetch(path)
                 proceed()

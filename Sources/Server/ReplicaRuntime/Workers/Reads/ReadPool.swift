@@ -5,11 +5,11 @@ import NIOConcurrencyHelpers
 import ReplicaCore
 import Storage
 
-/// A bounded queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
+/// A queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
 ///
 /// While pages are in the kernel's cache, one thread runs a whole batch and posts its results together. After a slow read, each
-/// read gets a thread of its own, so that the disk has many requests in flight. Threads start on demand, and end with their
-/// connections when idle.
+/// read gets a thread of its own, so that the disk has many requests in flight. One thread is resident, so that reads
+/// never depend on a free descriptor or thread. The others start on demand, and end with their connections when idle.
 final class ReadPool: Sendable {
     /// A read, and its result for the event loop.
     struct Job: Sendable {
@@ -23,10 +23,6 @@ final class ReadPool: Sendable {
         let mailbox: LoopMailbox
         let fail: @Sendable (StorageError) -> Never
         var startThread: @Sendable (String, @escaping @Sendable () -> Void) -> Bool = WorkerThread.startDetached
-
-        func makeReader(_ reader: StateReader) throws(StorageError) -> RevisionReader {
-            try RevisionReader(reader, now: { WallClock.monotonic }, isRetained: pins.isAvailable)
-        }
     }
 
     private struct State {
@@ -44,13 +40,11 @@ final class ReadPool: Sendable {
 
     private let name: String
     private let maxThreads: Int
-    private let maxQueued: Int
+    private let hasLowPriority: Bool
     private let environment: Environment
     /// Not a `Mutex`; see docs/architecture/threads.md.
-    private let state: NIOLockedValueBox<State>
+    private let state = NIOLockedValueBox(State())
     private let threadEnded = Condition()
-    /// Receives the queued jobs when no thread can start, or one cannot open a connection.
-    let onUnavailable = Hook<[Job]>()
 
     /// Longer than a read from the kernel's cache, and shorter than one from a disk.
     private static let slowNanoseconds: Int64 = 80_000
@@ -60,15 +54,17 @@ final class ReadPool: Sendable {
     private static let smallResultBytes = 1024
     private static let idleMilliseconds = 5000
 
-    init(name: String, maxThreads: Int, maxQueued: Int, _ environment: Environment) {
-        (self.name, self.maxQueued, self.environment) = (name, maxQueued, environment)
+    /// The pool is suspended at first.
+    init(name: String, maxThreads: Int, hasLowPriority: Bool = false, _ environment: Environment) {
+        (self.name, self.hasLowPriority, self.environment) = (name, hasLowPriority, environment)
         // A connection takes two file descriptors, which count against the few that are reserved for files.
         self.maxThreads = min(maxThreads, max(1, sysconf(Int32(_SC_OPEN_MAX)) / 64))
-        state = NIOLockedValueBox(State(files: FilePresence(database: environment.path)))
     }
 
-    /// The number of jobs that may still be submitted. The caller decides what becomes of the others.
-    var capacity: Int { state.withLockedValue { max(0, maxQueued - $0.jobs.count) } }
+    /// The jobs that wait for a thread.
+    var count: Int { state.withLockedValue { $0.jobs.count } }
+    /// The number of jobs that may be submitted although no one waits for them.
+    var roomForHints: Int { max(0, 512 - count) }
 
     func submit(_ jobs: [Job]) {
         guard !jobs.isEmpty else { return }
@@ -88,9 +84,14 @@ final class ReadPool: Sendable {
     }
 
     /// Continues with the file that is now at the path.
-    func resume() {
+    func resume() throws(StorageError) {
         let files = FilePresence(database: environment.path)
-        state.withLockedValue { $0.files = files }
+        // This thread does not use it again.
+        nonisolated(unsafe) let file = try open()
+        state.withLockedValue { ($0.files, $0.threads, $0.waking) = (files, 1, 1) }
+        guard environment.startThread(name, { [self] in run(file, isResident: true) }) else {
+            throw .failed("cannot start the \(name) thread; raise the limit on threads (ulimit -u, TasksMax or pids.max)")
+        }
         wakeThreads()
     }
 
@@ -107,60 +108,53 @@ final class ReadPool: Sendable {
         }
         for signal in signals { signal.wake() }
         guard let files else { return }
-        for _ in 0..<started where !environment.startThread(name, { [self] in run(files) }) { handleFailedStart() }
+        for _ in 0..<started where !environment.startThread(name, { [self] in openAndRun(files) }) { handleFailedStart() }
     }
 
-    /// Leaves the queued jobs to the other threads, if there are any. No thread becomes idle while jobs are queued.
+    /// Leaves the queued jobs to the other threads. No thread becomes idle while jobs are queued.
     private func handleFailedStart() {
-        let (signal, jobs) = state.withLockedValue { state -> (Inbox<Void>?, [Job]) in
+        let signal = state.withLockedValue { state in
             state.threads -= 1
+            if state.idle.isEmpty { state.waking -= 1 }
             // A job that arrived meanwhile relied on this thread, and has not woken an idle one.
-            if let signal = state.idle.popLast() { return (signal, []) }
-            state.waking -= 1
-            guard state.threads == 0 else { return (nil, []) }
-            defer { state.jobs = [] }
-            return (nil, Array(state.jobs))
+            return state.idle.popLast()
         }
         signal?.wake()
-        if !jobs.isEmpty { onUnavailable.call(jobs) }
         threadEnded.notifyAll()
     }
 
     // MARK: One thread
 
-    private func run(_ files: FilePresence) {
-        state.withLockedValue { $0.waking -= 1 }
-        if let file = open(files) {
-            let signal = Inbox<Void>()
-            do {
-                repeat { try runJobs(file) } while waitForJobs(signal)
-            } catch {
-                environment.fail(error)
-            }
-            file.close()
-        } else {
-            onUnavailable.call(
-                state.withLockedValue { state in
-                    defer { state.jobs = [] }
-                    return Array(state.jobs)
-                })
-        }
-        let isLast = state.withLockedValue { state in
-            state.threads -= 1
-            return state.threads == 0
-        }
-        threadEnded.notifyAll()
-        // A job that arrived while this thread was ending may have found no other.
-        wakeThreads()
-        if isLast { Allocator.returnFreePages() }
+    private func open() throws(StorageError) -> RevisionReader {
+        try RevisionReader(
+            StateReader(path: environment.path, as: .pooledReader), now: { WallClock.monotonic },
+            isRetained: environment.pins.isAvailable)
     }
 
-    /// Returns nil without a free file descriptor, or if the path no longer leads to the member's files.
-    private func open(_ files: FilePresence) -> RevisionReader? {
-        guard files.isIntact, let reader = try? StateReader(path: environment.path, as: .pooledReader) else { return nil }
-        if files.isIntact, let file = try? environment.makeReader(reader) { return file }
-        reader.close()
-        return nil
+    /// Gives up without a free file descriptor, or if the path no longer leads to the member's files.
+    private func openAndRun(_ files: FilePresence) {
+        let file = files.isIntact ? try? open() : nil
+        if let file, files.isIntact { return run(file, isResident: false) }
+        file?.close()
+        handleFailedStart()
+    }
+
+    private func run(_ file: RevisionReader, isResident: Bool) {
+        if hasLowPriority { WorkerThread.lowerPriority() }
+        state.withLockedValue { $0.waking -= 1 }
+        let signal = Inbox<Void>()
+        do {
+            repeat { try runJobs(file) } while waitForJobs(signal, milliseconds: isResident ? nil : Self.idleMilliseconds)
+        } catch {
+            environment.fail(error)
+        }
+        file.close()
+        let others = state.withLockedValue { state in
+            state.threads -= 1
+            return state.threads
+        }
+        threadEnded.notifyAll()
+        if others == 1 { Allocator.returnFreePages() }
     }
 
     private func runJobs(_ file: RevisionReader) throws(StorageError) {
@@ -189,7 +183,7 @@ final class ReadPool: Sendable {
     }
 
     /// Returns false if the thread must end.
-    private func waitForJobs(_ signal: Inbox<Void>) -> Bool {
+    private func waitForJobs(_ signal: Inbox<Void>, milliseconds: Int?) -> Bool {
         let answer = state.withLockedValue { state -> Bool? in
             guard state.files != nil else { return false }
             guard state.jobs.isEmpty else { return true }
@@ -197,7 +191,7 @@ final class ReadPool: Sendable {
             return nil
         }
         if let answer { return answer }
-        _ = signal.takeAll(timeoutMilliseconds: Self.idleMilliseconds)
+        _ = signal.takeAll(timeoutMilliseconds: milliseconds)
         // A signal is removed from the list before it wakes its thread.
         return state.withLockedValue { state in
             guard let position = state.idle.firstIndex(where: { $0 === signal }) else {
@@ -205,7 +199,7 @@ final class ReadPool: Sendable {
                 return true
             }
             state.idle.remove(at: position)
-            return false
+            return milliseconds == nil
         }
     }
 }

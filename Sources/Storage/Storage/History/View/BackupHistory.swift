@@ -148,7 +148,7 @@ private struct StoredRevisions: StoredChanges {
     }
 
     private func change(upTo revision: Int64) throws(StorageError) -> Int64 {
-        try mapErrors { () throws(SQLiteError) in try reader.mvcc.findLastChange(upTo: revision, from: 0, to: lastChange) }
+        try mapErrors { () throws(SQLiteError) in try reader.mvcc.lastChange(upTo: revision, among: lastChange) }
     }
 
     func addTimes(to search: inout TimeSearch) throws(StorageError) {

@@ -174,14 +174,16 @@ extension BufferedMVCCTable {
         guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: revision, version: 0)
         // Many other keys may lie between those of a lease, and their values are not needed.
-        let (bound, scansValues) = (tombstone.first - 1, wantsPrevious && tombstone.target.lease == nil)
-        var keys = try MergeIterator(self, range, upTo: bound, withValues: scansValues, isAfterStored: true)
-        defer { keys.stop() }
-        while let state = try keys.next(), scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) {
-            guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else { continue }
-            var previous = scansValues ? state : nil
-            if wantsPrevious, !scansValues { previous = try self.state(of: KeyBytes(state.key), upTo: bound, withValue: true) }
-            scan.append(KeyValue(key: state.key, modified: revision), version: 0, previous: previous)
+        let (point, scansValues) = (ReadPoint(change: tombstone.first - 1), wantsPrevious && tombstone.target.lease == nil)
+        _ = try withView { (view) throws(StorageError) in
+            try view.merge(range, at: point, withValues: scansValues) { (state) throws(StorageError) in
+                guard scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) else { return false }
+                guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else { return true }
+                var previous = scansValues ? state : nil
+                if wantsPrevious, !scansValues { previous = try view.state(of: KeyBytes(state.key), at: point, withValue: true) }
+                scan.append(KeyValue(key: state.key, modified: revision), version: 0, previous: previous)
+                return true
+            }
         }
     }
 

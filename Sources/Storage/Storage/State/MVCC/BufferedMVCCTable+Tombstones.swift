@@ -36,10 +36,13 @@ extension BufferedMVCCTable {
     }
 
     private func countKeys(of target: LargeDeletion.Target) throws(StorageError) -> Int64 {
-        guard let lease = target.lease else { return try countLatest(target.range) }
-        let unflushed = try unflushedTombstones()
-        return try storedCount(target.range, lease: lease, without: unflushed)
-            + bufferedDelta(target.range, lease: lease, without: unflushed)
+        guard let lease = target.lease else { return try count(in: target.range, at: nil) }
+        var count: Int64 = 0
+        try visitKeys(ofLease: lease) { _ in
+            count += 1
+            return true
+        }
+        return count
     }
 
     /// Reads what an ordinary deletion would read, until that reaches the limit.
@@ -68,10 +71,7 @@ extension BufferedMVCCTable {
         throws(StorageError)
     {
         switch target {
-        case .range(let range):
-            var states = try MergeIterator(self, range, upTo: nil, withValues: withValues)
-            defer { states.stop() }
-            while let state = try states.next(), body(state) {}
+        case .range(let range): _ = try scan(range, at: nil, isDescending: false, withValues: withValues, body)
         case .lease(let id):
             try visitKeys(ofLease: id) { (key) throws(StorageError) in
                 body(try (isIndexOnly ? nil : state(of: key, at: nil, withValue: withValues)) ?? KeyValue(key: key))
@@ -82,14 +82,11 @@ extension BufferedMVCCTable {
     /// `RangeTombstone.bufferedKeys`.
     private func bufferedKeys(of target: LargeDeletion.Target) throws(StorageError) -> [KeyBytes: Int64] {
         var found: [KeyBytes: Int64] = [:]
-        let (touched, range) = (touchedKeys(ofLease: target.lease), target.range)
-        for keys in [touched.frozen, touched.current] {
-            var position = keys.start(at: KeyBytes(range.start))
-            while let key = keys.element(at: position)?.key, range.contains(key.bytes) {
-                keys.advance(&position)
-                let cached = try lookUp(key)
-                if let state = cached.state, target.covers(key.bytes, lease: state.lease) { found[key] = cached.change }
-            }
+        var keys = target.lease.map { (frozen?.leased[$0] ?? []) + (active.leased[$0] ?? []) } ?? []
+        for buffer in target.lease == nil ? snapshot().buffers : [] { buffer.forEach(in: target.range) { keys.append($0.key) } }
+        for key in keys {
+            let cached = try lookUp(key)
+            if let state = cached.state, target.covers(key.bytes, lease: state.lease) { found[key] = cached.change }
         }
         return found
     }
@@ -100,14 +97,6 @@ extension BufferedMVCCTable {
         let keys = try mapErrors { () throws(SQLiteError) in try rows.outermostKeys(ofLease: lease) } + buffered.keys
         guard let first = keys.min(), let last = keys.max() else { return target.range }
         return KeyRange(first.bytes, .before(last.bytes + [0]))
-    }
-
-    /// The last change of a deleted key before change `number`, if a tombstone that the database lacks has deleted the key.
-    func lastChange(ofHidden key: KeyBytes, before number: Int64) throws(StorageError) -> Int64? {
-        let unflushed = try unflushedTombstones().filter { $0.first < number }
-        if unflushed.isEmpty { return nil }
-        for tombstone in unflushed.reversed() { if let change = tombstone.bufferedKeys[key] { return change } }
-        return try mapErrors { () throws(SQLiteError) in try rows.newest(key)?.change }
     }
 
     // MARK: The keys of a lease

@@ -8,9 +8,6 @@ import V2Store
 /// key, because all of them stay in the history. Changes are numbered consecutively across the buffers and the database, so the
 /// number locates a change. The changes of one key form a chain (`previous`) that leads from memory into the database.
 ///
-/// Range reads merge the buffered keys with the stored ones. The database may or may not contain the frozen buffer yet, so the
-/// state in memory takes precedence.
-///
 /// A class, like `BufferedNodeTable`. Confined to one thread.
 package final class BufferedMVCCTable: MVCCTable {
     package typealias Failure = StorageError
@@ -34,10 +31,8 @@ package final class BufferedMVCCTable: MVCCTable {
     /// The last lookup, even if it did not fit in the cache: usually that key is changed next.
     private var lastRead: LastRead?
     private(set) var leases: StoredLeases
-    /// The last result of `lastChange(upTo:)`, cached because lists at old revisions are paginated.
-    var lastBound: (revision: Int64, change: Int64)?
-    var pageCounts = PageCountCache()
-    var countIndex = RangeCountIndex()
+    private let pageCounts = PageCountCache()
+    private var countIndex = RangeCountIndex()
     /// The revision of the last change.
     private(set) var latestRevision: Int64
 
@@ -68,9 +63,7 @@ package final class BufferedMVCCTable: MVCCTable {
     package func state(of key: [UInt8], at revision: Int64?, withValue: Bool) throws(StorageError) -> KeyValue? {
         let key = KeyBytes(key)
         guard let revision, revision < latestRevision else { return try latestState(key, withValue: withValue) }
-        return try reader.withSnapshot { () throws(StorageError) in
-            try state(of: key, try lookUp(key), upTo: try lastChange(upTo: revision), withValue: withValue)
-        }
+        return try withView { (view) throws(StorageError) in try view.state(of: key.bytes, at: revision, withValue: withValue) }
     }
 
     private func latestState(_ key: KeyBytes, withValue: Bool) throws(StorageError) -> KeyValue? {
@@ -158,9 +151,6 @@ package final class BufferedMVCCTable: MVCCTable {
         let (existed, exists) = (read.cached.exists, cached.exists)
         if !existed, exists { existenceFilter.insert(change.key.bytes) }
         if existed, !exists { existenceFilter.recordDeletions(1) }
-        if read.cached.bufferNumber != cache.bufferNumber {
-            active.touch(change.key, existed: existed, lease: read.cached.state?.lease ?? 0)
-        }
         if existed != exists { countIndex.recordChange(change.key, exists: exists) }
         latestRevision = change.revision
         active.append(change)
@@ -174,7 +164,7 @@ package final class BufferedMVCCTable: MVCCTable {
         existenceFilter.recordDeletions(Int(tombstone.end - tombstone.first))
         cache.young.delete(tombstone.target)
         cache.old.delete(tombstone.target)
-        countIndex = RangeCountIndex(keysPerBucket: countIndex.keysPerBucket)
+        countIndex = RangeCountIndex()
         (latestRevision, lastRead) = (tombstone.deletion.revision, nil)
     }
 
@@ -247,14 +237,13 @@ package final class BufferedMVCCTable: MVCCTable {
 
     func bufferedChange(_ change: Int64) -> MVCCChange? { active[change] ?? frozen?[change] }
 
-    /// The keys changed in each write buffer.
-    ///
-    /// - Parameter lease: Selects the keys that had it before or after a change.
-    func touchedKeys(ofLease lease: Int64? = nil) -> (frozen: SortedKeys, current: SortedKeys) {
-        let all = (frozen: frozen?.touchedKeys() ?? SortedKeys(), current: active.touchedKeys())
-        guard let lease else { return all }
-        let keys = Set(frozen?.leased[lease] ?? []).union(active.leased[lease] ?? [])
-        return (all.frozen.intersection(keys), all.current.intersection(keys))
+    /// - Parameter key: The only key that will be read. If the cache lacks it, so do the buffers, which need not be sorted then.
+    func snapshot(for key: KeyBytes? = nil) -> BufferSnapshot {
+        let isUnchanged = key.map { findCached($0) == nil } ?? false
+        return BufferSnapshot(
+            buffers: isUnchanged ? [] : [active.sortedChanges(), frozen?.sortedChanges() ?? SortedChanges()],
+            tombstones: tombstones,
+            storedRevision: storedRevision, latestRevision: latestRevision, countIndex: countIndex, pageCounts: pageCounts)
     }
 
     // MARK: Cache
@@ -269,14 +258,21 @@ package final class BufferedMVCCTable: MVCCTable {
         return cached.hasValue
     }
 
-    /// Caches the latest state of a key as another connection has read it, unless the key may have changed since.
-    ///
-    /// The cache has every key that a write buffer has changed. Without tombstones, any other key last changed at or before
-    /// `self.storedRevision`, so a transaction that had reached that revision has seen its latest state.
-    ///
-    /// - Parameter storedRevision: The revision that the other connection's transaction had reached.
-    func learn(_ key: KeyBytes, _ latest: CachedKey, storedRevision: Int64) {
-        guard storedRevision >= self.storedRevision, tombstones.isEmpty else { return }
+    /// Takes over the findings whose transaction lacked only changes that are still in the write buffers.
+    func learn(_ findings: ReadFindings) {
+        for (finding, revision) in findings.all where revision >= storedRevision {
+            switch finding {
+            case .key(let key, let row): if tombstones.isEmpty { learn(key, row) }
+            case .bucket(let range, let keys):
+                let buffers = snapshot()
+                if buffers.hasTombstone(in: range, after: revision, at: ReadPoint()) { continue }
+                countIndex.add(range, storedKeys: keys) { buffers.addedKeys(in: range, after: revision, at: ReadPoint()) }
+            }
+        }
+    }
+
+    /// The cache has every key that a write buffer has changed, so the row of any other is its latest state.
+    private func learn(_ key: KeyBytes, _ latest: CachedKey) {
         guard latest.state?.value.count ?? 0 < BufferCache<KeyCache>.maxBytesRead / 16 else { return }
         let key = KeyCache.Key(key)
         // Only a missing value is added to what is cached.

@@ -14,6 +14,8 @@ final class MVCCReader {
     private let selectLastUpTo: Statement
     private let selectChangesFrom: Statement
     private let selectCounters: Statement
+    /// The last result of `lastChange(upTo:among:)`, which a scan needs for many of its keys.
+    private var lastBound: (revision: Int64, change: Int64)?
 
     init(_ connection: Connection) throws(SQLiteError) {
         self.connection = connection
@@ -131,11 +133,11 @@ final class MVCCReader {
     ///
     /// Not `partitioningIndex`: compaction leaves gaps in the numbers, and each probe skips the gap that it lands in.
     ///
-    /// - Parameters:
-    ///   - low: A lower bound of the result.
-    ///   - high: An upper bound of the result.
-    func findLastChange(upTo revision: Int64, from low: Int64, to high: Int64) throws(SQLiteError) -> Int64 {
-        var (low, high) = (low, high)
+    /// - Parameter changes: The number of a stored change that ends `revision` or a later one.
+    func lastChange(upTo revision: Int64, among changes: Int64) throws(SQLiteError) -> Int64 {
+        if let lastBound, lastBound.revision == revision { return lastBound.change }
+        // The revision is no lower bound: a store imported from etcd has fewer changes than revisions.
+        var (low, high) = (Int64(0), changes)
         defer { selectLastUpTo.reset() }
         while low < high {
             let middle = low + (high - low + 1) / 2
@@ -144,6 +146,7 @@ final class MVCCReader {
             if hasRow, selectLastUpTo.integer(1) > revision { high = selectLastUpTo.integer(0) - 1 } else { low = middle }
             selectLastUpTo.reset()
         }
+        lastBound = (revision, low)
         return low
     }
 
@@ -205,7 +208,7 @@ final class MVCCReader {
     // MARK: Cursors
 
     /// Iterates over the keys of a range in order. Call `next` until it returns nil, or call `stop`.
-    final class RangeCursor {
+    final class RowCursor {
         private let rows: Statement
         private let file: String
         private let withValues: Bool
@@ -258,14 +261,18 @@ final class MVCCReader {
         let end: UInt8
         let withValues: Bool
         let withDeleted: Bool
+        let isDescending: Bool
     }
 
     private var cursorStatements: [CursorKind: Statement] = [:]
 
     /// - Parameter withDeleted: Whether to include keys whose deletion is not compacted yet.
-    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool) throws(SQLiteError) -> RangeCursor {
+    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false) throws(SQLiteError)
+        -> RowCursor
+    {
         let (condition, end) = MVCCReader.condition(range)
-        let kind = CursorKind(end: end == nil ? 0 : 1, withValues: withValues, withDeleted: withDeleted)
+        let kind = CursorKind(
+            end: end == nil ? 0 : 1, withValues: withValues, withDeleted: withDeleted, isDescending: isDescending)
         let statement: Statement
         if let cached = cursorStatements[kind] {
             statement = cached
@@ -276,42 +283,25 @@ final class MVCCReader {
                 : "NULL"
             let newest = "SELECT key, change, revision, created, version, lease, \(value) FROM newest WHERE \(condition)"
             let deleted = " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(condition)"
-            statement = try connection.prepare(newest + (withDeleted ? deleted : "") + " ORDER BY key")
+            statement = try connection.prepare(
+                newest + (withDeleted ? deleted : "") + " ORDER BY key" + (isDescending ? " DESC" : ""))
             cursorStatements[kind] = statement
         }
         try statement.bind(1, blob: range.start)
         if let end { try statement.bind(2, blob: end) }
-        return RangeCursor(statement, file: connection.path, withValues: withValues)
+        return RowCursor(statement, file: connection.path, withValues: withValues)
     }
 
     static func condition(_ range: KeyRange) -> (sql: String, end: [UInt8]?) {
-        switch range.end {
-        case .open: ("key >= ?1", nil)
-        case .before(let end): ("key >= ?1 AND key < ?2", end)
-        // The successor of a key is that key plus a zero byte.
-        case .single: ("key >= ?1 AND key < ?2", range.start + [0])
-        }
+        (range.end == .open ? "key >= ?1" : "key >= ?1 AND key < ?2", range.upperBound)
     }
 
     private var countStatements: [Bool: Statement] = [:]
-    private var limitedCountStatements: [Bool: Statement] = [:]
-    private var leaseCountStatements: [Bool: Statement] = [:]
     private var offsetStatements: [Bool: Statement] = [:]
 
-    /// The number of live keys in a range: those of `lease`, or else all, scanning at most `max`.
-    func count(_ range: KeyRange, lease: Int64? = nil, upTo max: Int64? = nil) throws(SQLiteError) -> Int64 {
-        let row: Statement
-        if let lease {
-            row = try statement(&leaseCountStatements, range) { "SELECT count(*) FROM \(MVCCReader.rowsOfLease) AND \($0)" }
-            try row.bind(3, lease)
-        } else if let max {
-            row = try statement(&limitedCountStatements, range) {
-                "SELECT count(*) FROM (SELECT 1 FROM newest WHERE \($0) LIMIT ?3)"
-            }
-            try row.bind(3, max)
-        } else {
-            row = try statement(&countStatements, range) { "SELECT count(*) FROM newest WHERE \($0)" }
-        }
+    /// The number of live keys in a range.
+    func count(_ range: KeyRange) throws(SQLiteError) -> Int64 {
+        let row = try statement(&countStatements, range) { "SELECT count(*) FROM newest WHERE \($0)" }
         defer { row.reset() }
         return try row.step() ? row.integer(0) : 0
     }

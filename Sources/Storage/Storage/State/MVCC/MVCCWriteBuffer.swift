@@ -69,7 +69,7 @@ struct MVCCWriteBuffer: Sendable {
     private(set) var leaseCheckpoint = LeaseCheckpoint()
     /// `StoredLeases.checksum` after these changes; set when the buffer is frozen.
     var leasesChecksum: UInt64 = 0
-    /// The changed keys that had a lease before or after a change. They may have been detached since.
+    /// The changed keys that had a lease after a change. They may have been detached since.
     private(set) var leased: [Int64: [KeyBytes]] = [:]
     /// The approximate size in memory.
     private(set) var bytes = 0
@@ -78,11 +78,8 @@ struct MVCCWriteBuffer: Sendable {
     /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply thread.
     var retiredCache = KeyCache()
 
-    /// Each changed key once, in the order of its first change. The first `indexed` are also in `sorted`, which is built lazily
-    /// because range reads are rarer than changes.
-    private var touched: [SortedKeys.Element] = []
-    private var indexed = 0
-    private var sorted = SortedKeys()
+    /// The first of `changes`, and all before the last tombstone. Built lazily, because range reads are rarer than changes.
+    private var sorted = SortedChanges()
 
     /// - Parameter expected: The number of changes to reserve capacity for.
     init(first: Int64, expected: Int = 0) {
@@ -118,12 +115,14 @@ struct MVCCWriteBuffer: Sendable {
 
     mutating func append(_ tombstone: RangeTombstone) {
         bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count
+        _ = sortedChanges()
         tombstones.append(tombstone)
-        sortTouchedKeys()
     }
 
     /// Whether this buffer changed the key before one of its tombstones.
-    func hasChanged(_ key: KeyBytes, before tombstone: RangeTombstone) -> Bool { sorted[key]?.offset ?? .max < tombstone.offset }
+    func hasChanged(_ key: KeyBytes, before tombstone: RangeTombstone) -> Bool {
+        sorted.last(of: key, at: ReadPoint(change: tombstone.first - 1)) != nil
+    }
 
     /// Far more than its memory, so that a buffer is full before it has many: each lookup in the database checks all of them.
     private static let tombstoneBytes = 64 << 10
@@ -132,12 +131,6 @@ struct MVCCWriteBuffer: Sendable {
         bytes += 240 + change.key.bytes.count + change.value.count
         if change.lease != 0, change.version != 0 { leased[change.lease, default: []].append(change.key) }
         changes.append(change)
-    }
-
-    /// - Precondition: This buffer has not changed the key before.
-    mutating func touch(_ key: KeyBytes, existed: Bool, lease: Int64) {
-        touched.append(SortedKeys.Element(key: key, existed: existed, lease: lease, offset: changes.count))
-        if lease != 0 { leased[lease, default: []].append(key) }
     }
 
     mutating func set(lease id: Int64, seconds: Int64?) {
@@ -151,15 +144,11 @@ struct MVCCWriteBuffer: Sendable {
         bytes += 64 * change.deadlines.count
     }
 
-    /// The changed keys, in order.
-    mutating func touchedKeys() -> SortedKeys {
-        sortTouchedKeys()
+    mutating func sortedChanges() -> SortedChanges {
+        for offset in sorted.count..<changes.count {
+            sorted.insert(changes[offset], number: number(at: offset, after: tombstones.last))
+        }
         return sorted
-    }
-
-    private mutating func sortTouchedKeys() {
-        for element in touched[indexed...] { sorted.insert(element) }
-        indexed = touched.count
     }
 }
 

@@ -46,20 +46,17 @@ extension LargeDeletion.Target {
 
 extension [RangeTombstone] {
     /// Whether one of them has deleted `state`, which `change` wrote.
-    ///
-    /// - Parameter bound: The last visible change; nil for the latest state.
-    func hide(_ state: KeyValue, writtenBy change: Int64, upTo bound: Int64? = nil) -> Bool {
-        contains { change < $0.first && $0.first <= bound ?? .max && $0.target.covers(state.key, lease: state.lease) }
+    func hide(_ state: KeyValue, writtenBy change: Int64, at point: ReadPoint = ReadPoint()) -> Bool {
+        contains {
+            change < $0.first && point.sees($0.deletion.revision, change: $0.first)
+                && $0.target.covers(state.key, lease: state.lease)
+        }
     }
 
-    func remainder(of range: KeyRange) -> [KeyRange] { map(\.target).remainder(of: range) }
-}
-
-extension [LargeDeletion.Target] {
     /// The parts of `range` outside the deleted ranges, in key order.
     func remainder(of range: KeyRange) -> [KeyRange] {
-        reduce([range]) { parts, target in
-            guard case .range(let deleted) = target else { return parts }
+        reduce([range]) { parts, tombstone in
+            guard case .range(let deleted) = tombstone.target else { return parts }
             return parts.flatMap { $0.subtracting(deleted) }
         }
     }

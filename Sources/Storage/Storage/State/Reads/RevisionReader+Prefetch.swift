@@ -23,11 +23,6 @@ extension RevisionReader {
         _ = try reader.node(at: path)
     }
 
-    /// Loads the keys that `StateMachine.index` will count.
-    package func prefetch(bucket: KeyRange) throws(StorageError) {
-        try prefetch(Int(RangeCountIndex.keysPerStep), keysOf: bucket)
-    }
-
     /// Loads the first keys of a range, without their long values.
     package func prefetch(_ count: Int, keysOf range: KeyRange) throws(StorageError) {
         try prefetch { (rows) throws(SQLiteError) in _ = try rows.key(atOffset: Int64(count), in: range) }

@@ -1,0 +1,148 @@
+/// A range or a read-only transaction, read one `ReadPage` at a time, all at the revision of its first step. Each step may use
+/// another view, on another thread. See docs/architecture/reads.md.
+///
+/// `@unchecked Sendable`: it has one owner at a time. Whoever asks for a step uses only its constants until the page arrives.
+package final class ReadCursor: @unchecked Sendable {
+    package let operation: Operation
+    /// The address of the client, so that clients can take turns; nil for the member's own reads.
+    package let client: [UInt8]?
+    /// Nil before the first step.
+    package private(set) var revisions: ReadableRevisions?
+    /// The oldest revision whose rows the read may need.
+    package private(set) var oldestRevision: Int64 = 0
+    /// Keeps the rows of `oldestRevision` for as long as it exists.
+    package var pin: (any Sendable)?
+    package var pageLimit = RangeLimit.page
+
+    private var range: RangeCursor?
+    private var comparison: (txn: Txn, cursor: CompareCursor)?
+    /// The remaining operations of the open transactions, the innermost last.
+    private var branches: [ArraySlice<Operation>] = []
+
+    /// - Precondition: No branch of `operation` contains a put or a deletion.
+    package init(_ operation: Operation, client: [UInt8]? = nil) { (self.operation, self.client) = (operation, client) }
+
+    package var hasBegun: Bool { revisions != nil }
+
+    /// Gives the read its revision, unless it has one.
+    package func begin(at revisions: ReadableRevisions) {
+        if hasBegun { return }
+        (self.revisions, oldestRevision) = (revisions, revisions.current)
+        operation.visitRanges { _, request in
+            guard let request, request.revision > 0, revisions.error(of: request) == nil else { return }
+            oldestRevision = min(oldestRevision, request.revision)
+        }
+    }
+
+    /// Takes the place of a step if the rows of `oldestRevision` are gone. The next step begins at a new revision.
+    package func restart() -> ReadPage {
+        (revisions, pin, range, comparison, branches) = (nil, nil, nil, nil, [])
+        return ReadPage(pieces: [.restart])
+    }
+
+    /// - Precondition: The read has begun, and has not ended.
+    package func step<View: MVCCView>(_ view: View) throws(View.Failure) -> Result<ReadPage, MVCCError> {
+        var (page, limit) = (ReadPage(), pageLimit)
+        var isIdle: Bool { range == nil && comparison == nil && branches.isEmpty }
+        if isIdle, let error = start(operation) { return .failure(error) }
+        repeat {
+            if let result = try range?.advance(view, &limit) {
+                if range?.isFinished == true { range = nil }
+                page.pieces.append(.range(result, isLast: range == nil))
+                page.bytes = result.keyValues.reduce(page.bytes) { $0 + $1.bytes }
+            } else if let txn = comparison?.txn {
+                guard let succeeded = try comparison?.cursor.advance(view, at: revisions?.current) else { break }
+                comparison = nil
+                branches.append((succeeded ? txn.success : txn.failure)[...])
+                page.pieces.append(.beginTxn(succeeded: succeeded))
+            } else if let next = branches[branches.count - 1].popFirst() {
+                if let error = start(next) { return .failure(error) }
+            } else {
+                branches.removeLast()
+                page.pieces.append(.endTxn)
+            }
+        } while !isIdle && !limit.isExhausted && !view.shouldYield
+        (page.isLast, page.expectedBytes, page.cursorBytes) = (isIdle, range?.expectedBytes ?? 0, range?.candidateBytes ?? 0)
+        if page.isLast { pin = nil }
+        return .success(page)
+    }
+
+    /// An unreadable revision in a branch that is not taken is no error.
+    private func start(_ operation: Operation) -> MVCCError? {
+        switch operation {
+        case .range(let request):
+            if let error = revisions?.error(of: request) { return error }
+            range = RangeCursor(request, at: revisions?.current)
+        case .txn(let txn): comparison = (txn, CompareCursor(txn))
+        // The API layer sends every operation that may write through the log.
+        case .put, .delete: preconditionFailure("read-only operation contains a write")
+        }
+        return nil
+    }
+}
+
+/// The revisions of an `MVCCStore` at one moment.
+package struct ReadableRevisions: Sendable {
+    package let current: Int64
+    package let compacted: Int64
+    let skipped: Range<Int64>
+
+    func error(of request: RangeRequest) -> MVCCError? {
+        if request.revision <= 0 { return nil }
+        if request.revision > current { return .futureRevision }
+        return request.revision < compacted || skipped.contains(request.revision) ? .compacted : nil
+    }
+}
+
+/// The result of one step of a `ReadCursor`. Sizes are those of `KeyValue.bytes`.
+package struct ReadPage: Sendable {
+    /// A part of the response, in its order.
+    package enum Piece: Sendable {
+        case beginTxn(succeeded: Bool)
+        case endTxn
+        /// The next keys of a range. Only its last piece has `count` and `hasMore`.
+        case range(RangeResult, isLast: Bool)
+        /// All earlier pieces are void.
+        case restart
+    }
+
+    package fileprivate(set) var pieces: [Piece] = []
+    package fileprivate(set) var isLast = false
+    package fileprivate(set) var bytes = 0
+    /// An estimate of the rest of the current range.
+    package fileprivate(set) var expectedBytes = 0
+    /// The memory that the cursor holds for sorting.
+    package fileprivate(set) var cursorBytes = 0
+}
+
+/// Joins the pages of a read.
+package struct ResultAssembler: Sendable {
+    private var transactions: [(succeeded: Bool, results: [OperationResult])] = []
+    private var keyValues: [KeyValue] = []
+
+    package init() {}
+
+    /// - Returns: The result after the last page.
+    package mutating func add(_ page: ReadPage) -> OperationResult? {
+        for piece in page.pieces {
+            guard let result = add(piece) else { continue }
+            if transactions.isEmpty { return result }
+            transactions[transactions.count - 1].results.append(result)
+        }
+        return nil
+    }
+
+    /// - Returns: The result of the operation that ends with `piece`.
+    private mutating func add(_ piece: ReadPage.Piece) -> OperationResult? {
+        switch piece {
+        case .restart: self = ResultAssembler()
+        case .beginTxn(let succeeded): transactions.append((succeeded, []))
+        case .endTxn: return transactions.popLast().map { .txn(succeeded: $0.succeeded, $0.results) }
+        case .range(let result, isLast: false): keyValues += result.keyValues
+        case .range(var result, isLast: true):
+            if !keyValues.isEmpty { (result.keyValues, keyValues) = (keyValues + result.keyValues, []) }
+            return .range(result)
+        }
+        return nil
+    }
+}
