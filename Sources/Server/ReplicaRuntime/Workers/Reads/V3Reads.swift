@@ -106,7 +106,7 @@ final class V3Reads: @unchecked Sendable {
             if query.wantsPrevious { machine.wantsPrevious = true }
         case .leaseKeys: break
         }
-        waitingScans.append(request, from: client)
+        _ = waitingScans.append(request, from: client)
         return nil
     }
 
