@@ -4,8 +4,10 @@
 /// `@unchecked Sendable`: it has one owner at a time. Whoever asks for a step uses only its constants until the page arrives.
 package final class ReadCursor: @unchecked Sendable {
     package let operation: Operation
-    /// The address of the client, so that clients can take turns; nil for the member's own reads.
-    package let client: [UInt8]?
+    /// The address of the client, so that clients can take turns; empty for the member's own reads.
+    package let client: [UInt8]
+    /// Whether the next step is a client's request, which metrics and limits count, rather than further work for one.
+    package private(set) var isNewRequest: Bool
     /// Nil before the first step.
     package private(set) var revisions: ReadableRevisions?
     /// The oldest revision whose rows the read may need.
@@ -20,14 +22,14 @@ package final class ReadCursor: @unchecked Sendable {
     private var branches: [ArraySlice<Operation>] = []
 
     /// - Precondition: No branch of `operation` contains a put or a deletion.
-    package init(_ operation: Operation, client: [UInt8]? = nil) { (self.operation, self.client) = (operation, client) }
+    package init(_ operation: Operation, client: [UInt8] = [], isNewRequest: Bool = false) { (self.operation, self.client, self.isNewRequest) = (operation, client, isNewRequest) }
 
     package var hasBegun: Bool { revisions != nil }
 
     /// Gives the read its revision, unless it has one.
     package func begin(at revisions: ReadableRevisions) {
         if hasBegun { return }
-        (self.revisions, oldestRevision) = (revisions, revisions.current)
+        (self.revisions, oldestRevision, isNewRequest) = (revisions, revisions.current, false)
         operation.visitRanges { _, request in
             guard let request, request.revision > 0, revisions.error(of: request) == nil else { return }
             oldestRevision = min(oldestRevision, request.revision)

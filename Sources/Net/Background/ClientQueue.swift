@@ -3,7 +3,7 @@ import Fairness
 /// Two levels of `FairQueue`: hosts take turns, and so do the connections of each host. A host gains nothing from more
 /// connections, and one connection cannot starve the other clients behind the same address.
 package struct ClientQueue<Element: Sendable>: Sendable {
-    typealias Host = ArraySlice<UInt8>
+    package typealias Host = ArraySlice<UInt8>
     typealias Connections = FairQueue<[UInt8], UInt64>
 
     private var turns = FairQueue<Host, Host>()
@@ -18,7 +18,7 @@ package struct ClientQueue<Element: Sendable>: Sendable {
     package var first: Element? { turns.first.flatMap { hosts[$0]?.numbers.first }.flatMap { entries[$0]?.element } }
 
     /// - Parameter address: `host:port`.
-    static func host(of address: [UInt8]) -> Host { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.count)] }
+    package static func host(of address: [UInt8]) -> Host { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.count)] }
 
     /// Returns a number for `remove`.
     package mutating func append(_ element: Element, from address: [UInt8]) -> UInt64 {
@@ -37,7 +37,7 @@ package struct ClientQueue<Element: Sendable>: Sendable {
         return popFirst(of: host)
     }
 
-    mutating func popFirst(of host: Host) -> Element? {
+    package mutating func popFirst(of host: Host) -> Element? {
         guard let number = hosts[host]?.numbers.popFirst() else { return nil }
         return remove(number)
     }

@@ -162,12 +162,12 @@ package final class Reads: ReplicaComponent {
             return .completed
         }
         if let reason = disk.readRejection { return reject(reason) }
-        if cursor.client != nil, !cursor.hasBegun { metrics.counters.mvcc.count(read: cursor.operation) }
+        if cursor.isNewRequest { metrics.counters.mvcc.count(read: cursor.operation) }
         let number = newNumber()
         guard isSerializable || skipsReadIndex else {
             return requestReadIndex(number, .v3(cursor, completion)) ? .read(number) : reject(.overloaded)
         }
-        guard cursor.hasBegun || runningV3.count < maxPending else { return reject(.overloaded) }
+        guard !cursor.isNewRequest || runningV3.count < maxPending else { return reject(.overloaded) }
         dispatch(cursor, number, completion)
         return .read(number)
     }

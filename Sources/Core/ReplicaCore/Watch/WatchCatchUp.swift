@@ -53,7 +53,7 @@ final class WatchCatchUp: ReplicaComponent {
 
     /// Makes a watcher continue from the history at `revision`.
     func add(_ watcher: V3Watcher, from revision: Int64) {
-        if watcher.state == .synced {
+        if watcher.state == .synced || revision <= watcher.pin?.revision ?? .min {
             watcher.pin = pins.pin(max(revision - 1, oldestRevision), in: stateQueue, at: timers.monotonic)
         }
         watcher.next = revision
@@ -87,8 +87,7 @@ final class WatchCatchUp: ReplicaComponent {
     }
 
     func releasePins(at now: Int64) {
-        let large = lanes[Self.largeRevisionLane]
-        pins.releaseUnused(in: stateQueue, isServerBusy: large.reading != nil || !large.waiting.isEmpty, at: now)
+        pins.releaseUnused(in: stateQueue, isServerBusy: lanes.contains { $0.reading != nil || !$0.waiting.isEmpty }, at: now)
     }
 
     private func enqueue(_ watcher: V3Watcher) {

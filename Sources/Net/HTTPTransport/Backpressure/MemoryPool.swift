@@ -15,6 +15,7 @@ package final class MemoryPool: Sendable {
     /// A request to enlarge a reservation to `bytes`.
     struct Claim: Sendable {
         let id: ObjectIdentifier
+        let address: [UInt8]
         let bytes: Int
         /// Called on any thread.
         let onGrant: @Sendable () -> Void
@@ -24,6 +25,8 @@ package final class MemoryPool: Sendable {
     private struct Share {
         var granted: [ObjectIdentifier: Int] = [:]
         var grantedBytes = 0
+        /// The number of granted reservations of each host that has any.
+        var holders: [ClientQueue<Claim>.Host: Int] = [:]
         /// Claims of reservations that already hold memory. They come first, because finishing them frees it.
         var growing: [Claim] = []
         var waiting = ClientQueue<Claim>()
@@ -32,21 +35,29 @@ package final class MemoryPool: Sendable {
         var overdrawing: ObjectIdentifier?
 
         /// Returns the claims that are granted now.
-        mutating func admit(maxBytes: Int) -> [Claim] {
+        ///
+        /// - Parameter host: If it holds nothing, it may exceed the share once, so that the slow readers of others cannot block it.
+        mutating func admit(maxBytes: Int, for host: ClientQueue<Claim>.Host) -> [Claim] {
             var admitted: [Claim] = []
+            // However large a claim is, it leaves a part of the share to others.
+            func addedBytes(_ claim: Claim) -> Int { max(0, min(claim.bytes, maxBytes / 4 * 3) - granted[claim.id, default: 0]) }
+            func grant(_ claim: Claim) {
+                let bytes = addedBytes(claim)
+                if tickets.removeValue(forKey: claim.id) != nil { holders[ClientQueue<Claim>.host(of: claim.address), default: 0] += 1 }
+                granted[claim.id, default: 0] += bytes
+                grantedBytes += bytes
+                admitted.append(claim)
+            }
             while let claim = growing.first ?? waiting.first {
-                // However large a claim is, it leaves a part of the share to others.
-                let addedBytes = max(0, min(claim.bytes, maxBytes / 4 * 3) - granted[claim.id, default: 0])
-                if grantedBytes + addedBytes > maxBytes, overdrawing != claim.id {
+                if grantedBytes + addedBytes(claim) > maxBytes, overdrawing != claim.id {
                     guard !growing.isEmpty, overdrawing == nil else { break }
                     overdrawing = claim.id
                 }
                 if growing.isEmpty { _ = waiting.popFirst() } else { growing.removeFirst() }
-                tickets[claim.id] = nil
-                granted[claim.id, default: 0] += addedBytes
-                grantedBytes += addedBytes
-                admitted.append(claim)
+                grant(claim)
             }
+            // With many holders, memory is soon freed, and newcomers would overtake the queue for ever.
+            if holders.count < 4, holders[host] == nil, grantedBytes <= maxBytes / 4 * 5, let claim = waiting.popFirst(of: host) { grant(claim) }
             return admitted
         }
     }
@@ -83,10 +94,10 @@ package final class MemoryPool: Sendable {
     }
 
     /// Returns true if the claim is granted at once; `onGrant` is then not called.
-    func submit(_ claim: Claim, for purpose: MemoryReservation.Purpose, from address: [UInt8]) -> Bool {
-        update(purpose, for: claim.id) { share in
+    func submit(_ claim: Claim, for purpose: MemoryReservation.Purpose) -> Bool {
+        update(purpose, for: claim.id, of: ClientQueue<Claim>.host(of: claim.address)) { share in
             if share.granted[claim.id] == nil {
-                share.tickets[claim.id] = share.waiting.append(claim, from: address)
+                share.tickets[claim.id] = share.waiting.append(claim, from: claim.address)
             } else {
                 share.growing.insert(claim, at: share.overdrawing == claim.id ? 0 : share.growing.count)
             }
@@ -94,8 +105,10 @@ package final class MemoryPool: Sendable {
     }
 
     /// Frees a reservation's memory and withdraws its claim.
-    func release(_ id: ObjectIdentifier, for purpose: MemoryReservation.Purpose) {
-        _ = update(purpose, for: id) { share in
+    func release(_ id: ObjectIdentifier, for purpose: MemoryReservation.Purpose, from address: [UInt8]) {
+        let host = ClientQueue<Claim>.host(of: address)
+        _ = update(purpose, for: id, of: host) { share in
+            if share.granted[id] != nil { share.holders[host] = share.holders[host].flatMap { $0 > 1 ? $0 - 1 : nil } }
             if let ticket = share.tickets.removeValue(forKey: id) { _ = share.waiting.remove(ticket) }
             share.growing.removeAll { $0.id == id }
             share.grantedBytes -= share.granted.removeValue(forKey: id) ?? 0
@@ -104,11 +117,11 @@ package final class MemoryPool: Sendable {
     }
 
     /// Changes a share and grants what fits then. Returns whether that includes the claim of `id`.
-    private func update(_ purpose: MemoryReservation.Purpose, for id: ObjectIdentifier, _ change: (inout Share) -> Void) -> Bool {
+    private func update(_ purpose: MemoryReservation.Purpose, for id: ObjectIdentifier, of host: ClientQueue<Claim>.Host, _ change: (inout Share) -> Void) -> Bool {
         let freeBytes = max(maxBytes / 4, usages.reduce(maxBytes) { $0 - $1.stateBytes })
         let admitted = shares.withLockedValue { all in
             change(&all[purpose.rawValue])
-            return all[purpose.rawValue].admit(maxBytes: purpose.share(of: freeBytes))
+            return all[purpose.rawValue].admit(maxBytes: purpose.share(of: freeBytes), for: host)
         }
         for claim in admitted where claim.id != id { claim.onGrant() }
         return admitted.contains { $0.id == id }

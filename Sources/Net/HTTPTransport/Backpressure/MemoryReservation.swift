@@ -43,7 +43,7 @@ package final class MemoryReservation {
         (self.budget, self.purpose, self.address) = (budget, purpose, address)
     }
 
-    deinit { budget.pool.release(ObjectIdentifier(self), for: purpose) }
+    deinit { budget.pool.release(ObjectIdentifier(self), for: purpose, from: address) }
 
     package var isWaiting: Bool { resume != nil }
     package var delaysOthers: Bool { !isWaiting && budget.pool.hasWaiters(for: purpose) }
@@ -58,8 +58,8 @@ package final class MemoryReservation {
             let resume = self?.resume.take()
             resume?()
         }
-        let claim = MemoryPool.Claim(id: ObjectIdentifier(self), bytes: count, onGrant: onGrant)
-        if budget.pool.submit(claim, for: purpose, from: address) { return true }
+        let claim = MemoryPool.Claim(id: ObjectIdentifier(self), address: address, bytes: count, onGrant: onGrant)
+        if budget.pool.submit(claim, for: purpose) { return true }
         self.resume = resume
         budget.checkPressure()
         return false

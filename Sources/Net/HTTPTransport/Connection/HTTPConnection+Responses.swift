@@ -17,7 +17,9 @@ extension HTTPConnection {
         guard let context else { return }
         // One HTTP/2 connection can leave thousands of small responses unread.
         let maxUncheckedBytes = isHTTP2 ? MemoryAccount.tinyResponseBytes : HTTPServerLimits.maxSmallMessageBytes
-        if !isHead, body.readableBytes > maxUncheckedBytes, responseReservation == nil, listener.budget.isHalfUsed {
+        // A page of metrics must not wait behind the lists of slow readers.
+        let isShort = !isHTTP2 && body.readableBytes < 512 << 10 ? listener.budget.isExhausted : listener.budget.isHalfUsed
+        if !isHead, body.readableBytes > maxUncheckedBytes, responseReservation == nil, isShort {
             if let repeatableRequest {
                 guard reserveResponseMemory(bytes: body.readableBytes, orRepeat: repeatableRequest) else { return }
             } else if !account.maySend(body.readableBytes) {

@@ -67,7 +67,7 @@ final class V3Caller {
     /// Held by a JSON call until it ends, if their number is limited.
     var slot: FairSemaphore.Permit?
 
-    func makeCursor(_ operation: Operation) -> ReadCursor { ReadCursor(operation, client: address) }
+    func makeCursor(_ operation: Operation) -> ReadCursor { ReadCursor(operation, client: address, isNewRequest: true) }
 
     var trace = RequestTrace()
     /// The metrics that the call is counted in, until it ends.

@@ -78,9 +78,9 @@ extension V3Error {
     static let tooManyRequests = V3Error(.resourceExhausted, "etcdserver: too many requests")
     /// grpc-go has the same limit.
     static let responseTooLarge = V3Error(.resourceExhausted, "trying to send message larger than max (\(Int32.max) bytes)")
-    static let txnResponseTooLarge = V3Error(
+    static let readTooLarge = V3Error(
         .resourceExhausted,
-        "etcdserver: the response to this transaction is too large; use range requests, or raise --memory-budget")
+        "etcdserver: this transaction or sort needs too much memory; use ranges in key order, or raise --memory-budget")
     static let appliedResponseTooLarge = V3Error(
         .resourceExhausted, "etcdserver: the request was applied, but its response is too large; use range requests")
     static let cancelled = V3Error(.cancelled, "context canceled")

@@ -356,9 +356,10 @@ final class ApplyWorker: @unchecked Sendable {
                     "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)"
             )
         }
-        try v3Reads.resume()
         done()
-        messages.append(.installed(AppliedState(stateMachine)))
+        // First, so that the loop discards the results of history queries whose cursors belong to the old file.
+        mailbox.post(exchange(&messages, with: []) + [.installed(AppliedState(stateMachine))])
+        try v3Reads.resume()
     }
 
     /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in memory until

@@ -22,7 +22,7 @@ struct ReadEncoder {
                 beginOperation(field: 4, V3Header())
                 body.writeField(2, succeeded)
             case .range(let found, let isLast):
-                guard isInRange || body.readableBytes <= maxTxnBytes else { throw .txnResponseTooLarge }
+                guard isInRange || body.readableBytes <= maxTxnBytes else { throw .readTooLarge }
                 if !isInRange { beginOperation(field: 1, .inner(header.revision)) }
                 isInRange = !isLast
                 body.writeRange(found, isLast: isLast)

@@ -69,7 +69,7 @@ final class KVService {
             kv.withdraw(token)
             finish(nil)
         }
-        context.kv.readAll(ReadCursor(.range(count)), isSerializable: true) {
+        context.kv.readAll(ReadCursor(.range(count), client: caller.address), isSerializable: true) {
             token = $0
         } completion: { result in
             timer.cancel()

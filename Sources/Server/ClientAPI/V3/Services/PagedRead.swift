@@ -51,8 +51,11 @@ final class PagedRead {
             try consumer.reset()
             return readNextPage()
         }
+        guard page.cursorBytes <= context.budget.maxBytes else { throw .readTooLarge }
         let bytes = consumer.bytesNeeded(with: page) + page.cursorBytes
-        if bytes > 2 * admittedBytes {
+        // One key does not wait behind the lists of slow readers, unless memory is exhausted.
+        let isOneKey = if case .range(let request) = cursor.operation { request.range.end == .single } else { false }
+        if bytes > 2 * admittedBytes, !isOneKey || context.budget.isExhausted {
             admittedBytes = bytes
             // The transport keeps it until the response is sent.
             caller.reservation = MemoryReservation(in: context.budget, for: .forResponse(bytes: bytes), address: caller.address)
@@ -128,6 +131,8 @@ final class RangeStreamCall: RequestStream, PageConsumer {
             fail(error)
         }
     }
+
+    func inputEnded() { if !hasRequest { fail(.noRequest) } }
 
     /// As in etcd, the first message has ten keys, and each further one twice as many.
     private func limitNextPage() {

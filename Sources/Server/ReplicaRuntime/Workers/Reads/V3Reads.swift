@@ -90,17 +90,18 @@ final class V3Reads: @unchecked Sendable {
         case nil, .cancellable: return nil
         case .read(let cursor, let number):
             if let page = try machine.readFromMemory(cursor) {
+                if case .success(let page) = page, !page.isLast { pin(cursor) }
                 return .v3Read(number: number, MVCCResult(page, revision: machine.revisions.current))
             }
             let isPoint = Self.isPointRead(cursor.operation)
-            guard cursor.hasBegun || (isPoint ? points.count + newPoints.count : waitingScans.count) < Self.maxQueued else {
+            guard !cursor.isNewRequest || (isPoint ? points.count + newPoints.count : waitingScans.count) < Self.maxQueued else {
                 return .v3Read(number: number, .unavailable(.overloaded))
             }
             guard !isPoint else {
                 newPoints.append(ReadPool.Job(run: makeStep(of: cursor, number, machine)))
                 return nil
             }
-            client = cursor.client ?? []
+            client = cursor.client
         case .history(let query):
             guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else { return try readHistory(query, machine) }
             if query.wantsPrevious { machine.wantsPrevious = true }
@@ -132,7 +133,7 @@ final class V3Reads: @unchecked Sendable {
         case .read(let cursor, let number):
             let isFirst = !cursor.hasBegun
             startScan(makeStep(of: cursor, number, machine))
-            if isFirst { cursor.pin = RevisionPins.Pin(cursor.oldestRevision, in: environment.pins) }
+            if isFirst { pin(cursor) }
         case .history(let query):
             let history = machine.detachCatchUp(
                 from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
@@ -154,6 +155,8 @@ final class V3Reads: @unchecked Sendable {
         }
         return nil
     }
+
+    private func pin(_ cursor: ReadCursor) { cursor.pin = RevisionPins.Pin(cursor.oldestRevision, in: environment.pins) }
 
     private func makeStep(of cursor: ReadCursor, _ number: UInt64, _ machine: StateMachine)
         -> @Sendable (RevisionReader) throws(StorageError) -> LoopMessage?

@@ -264,7 +264,9 @@ package final class BufferedMVCCTable: MVCCTable {
             switch finding {
             case .key(let key, let row): if tombstones.isEmpty { learn(key, row) }
             case .bucket(let range, let keys):
-                let buffers = snapshot()
+                var buffers = snapshot()
+                // Or each bucket would copy the index.
+                buffers.countIndex = RangeCountIndex()
                 if buffers.hasTombstone(in: range, after: revision, at: ReadPoint()) { continue }
                 countIndex.add(range, storedKeys: keys) { buffers.addedKeys(in: range, after: revision, at: ReadPoint()) }
             }

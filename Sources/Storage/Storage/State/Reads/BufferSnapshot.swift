@@ -20,7 +20,7 @@ struct BufferSnapshot: Sendable {
     let storedRevision: Int64
     let latestRevision: Int64
     /// The counts at `latestRevision`.
-    let countIndex: RangeCountIndex
+    var countIndex: RangeCountIndex
     let pageCounts: PageCountCache
 
     /// The last buffered change of a key at `point`, as the state that it leaves.
