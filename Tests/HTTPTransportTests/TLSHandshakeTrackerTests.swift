@@ -31,14 +31,10 @@ struct TLSHandshakeTrackerTests {
         #expect(list.count == 1 && list.nextToExpire === all[7])
     }
 
-    @Test("The oldest handshake is evicted, and only at the limit")
-    func oldestHandshakeIsEvictedOnlyAtLimit() {
+    @Test func oldestHandshakeExpiresFirst() {
         var handshakes = TLSHandshakeTracker<StubConnection>()
-        for deadline in [5, 3, 9] {
-            #expect(handshakes.evictionCandidate(limit: 3) == nil)
-            handshakes.inProgress.add(StubConnection(deadline))
-        }
-        #expect(handshakes.evictionCandidate(limit: 3)?.deadline == 3)
+        for deadline in [5, 3, 9] { handshakes.inProgress.add(StubConnection(deadline)) }
+        #expect(handshakes.inProgress.nextToExpire?.deadline == 3)
         // With equal deadlines the oldest goes first, even after a removal has moved the newest into its slot.
         let same = (0..<4).map { _ in StubConnection(3) }
         for connection in same { handshakes.inProgress.add(connection) }

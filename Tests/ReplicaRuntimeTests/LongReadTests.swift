@@ -224,7 +224,7 @@ struct LongReadTests {
         (all.target, all.order, all.limit, all.isKeysOnly) = (.modified, .ascending, 0, true)
         let txn = MVCC.Operation.txn(Txn(success: [.range(sorted), .range(all), .range(sorted)]))
 
-        let responses = Shared<[MVCCResult<ReadPage>]>([])
+        let responses = Shared<[MVCCResult<OperationResult>]>([])
         try await host.onLoop {
             for _ in 0..<3 {
                 host.service.read(txn, isSerializable: false) { response in responses.change { $0.append(response) } }

@@ -28,7 +28,16 @@ extension ReplicaService {
     @discardableResult
     func read(
         _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
-    ) -> RequestToken { onLoop.reads.read(operation, isSerializable: isSerializable, completion: completion) }
+    ) -> RequestToken {
+        let cursor = ReadCursor(operation, isNewRequest: true)
+        var assembler = ResultAssembler()
+        func step() -> RequestToken {
+            onLoop.reads.read(cursor, isSerializable: isSerializable) { page in
+                if let result = page.compactMap({ assembler.add($0) }) { completion(result) } else { _ = step() }
+            }
+        }
+        return step()
+    }
     func cached(_ path: TreePath, recursive: Bool) -> CachedRead? { replica.reads.cached(path, recursive: recursive) }
     func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
         replica.reads.cacheListing(body, path: path, recursive: recursive)
