@@ -48,6 +48,8 @@ struct CorruptionDetectionTests {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"), shape)
         if withoutWAL { try FileOperations.remove(sample.directory.member + "/" + name + "-wal") }
+        // A member that has run has an end marker, without which a log needs its WAL.
+        if withoutWAL { try Data().write(to: URL(fileURLWithPath: sample.directory.log + ".end")) }
         let original = try ServedState(sample.path)
         let clean = try Check.run(sample.path)
         #expect(clean.findings == [])

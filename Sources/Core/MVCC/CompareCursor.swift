@@ -4,7 +4,7 @@
 /// value.
 struct CompareCursor {
     private var compares: ArraySlice<Compare>
-    /// What is left of the first compare's range, if it was interrupted.
+    /// The rest of the first compare's range, if it was interrupted.
     private var rest: KeyRange?
     private var hasSeenKey = false
 

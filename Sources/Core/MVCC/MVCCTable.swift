@@ -59,7 +59,7 @@ package struct RangeLimit: Sendable {
     package private(set) var bytes: Int
 
     package static let none = RangeLimit()
-    /// What one step of a cursor reads. Encoding it takes less than a millisecond.
+    /// The limit for one step of a cursor.
     package static let page = RangeLimit(keys: 4096, bytes: 1 << 20)
 
     package init(keys: Int = .max, bytes: Int = .max) { (self.keys, self.bytes) = (keys, bytes) }

@@ -1,8 +1,6 @@
 /// A range or a read-only transaction, read one `ReadPage` at a time, all at the revision of its first step. Each step may use
 /// another view, on another thread. See docs/architecture/reads.md.
-///
-/// `@unchecked Sendable`: it has one owner at a time. Whoever asks for a step uses only its constants until the page arrives.
-package final class ReadCursor: @unchecked Sendable {
+package final class ReadCursor {
     package let operation: Operation
     /// The address of the client, so that clients can take turns; empty for the member's own reads.
     package let client: [UInt8]

@@ -321,7 +321,9 @@ struct CallTests {
     func rangeStreamReadsAtFirstChunkRevision() throws {
         for number in 100..<400 { put("k\(number)") }
         let responseStream = CollectingResponseStream()
-        let call = try open("/etcdserverpb.KV/RangeStream", responseStream)
+        let loop = EmbeddedEventLoop()
+        let services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let call = RangeStreamCall(services.context, V3Caller(address: []), responseStream)
         var request = Etcdserverpb_RangeRequest()
         (request.key, request.rangeEnd) = (Data("k".utf8), Data("l".utf8))
         responseStream.isWritable = false

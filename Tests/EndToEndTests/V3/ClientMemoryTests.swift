@@ -16,7 +16,7 @@ struct ClientMemoryTests {
         let response = try server.client(timeoutSeconds: 120).request(
             "POST", "/v3/kv/txn", json: #"{"success":[\#(operations)]}"#)
         try #require(response.status == 429)
-        #expect(response.text.contains(writes ? "was applied" : "too many requests"))
+        #expect(response.text.contains(writes ? "was applied" : "raise --memory-budget"))
         #expect(try client.range("b").states.count == (writes ? 1 : 0))
     }
 }

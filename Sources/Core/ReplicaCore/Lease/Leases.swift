@@ -78,7 +78,7 @@ package final class Leases: ReplicaComponent {
     /// One timer serves all requests. With one each, a fleet without a leader would keep the loop from polling, and so from
     /// electing one.
     private func scheduleRetries(isBehind: Bool = false) {
-        guard !isRetryScheduled, retries.count > 0 else { return }
+        guard !isRetryScheduled, retries.count > 0, !disk.isStopping else { return }
         isRetryScheduled = true
         timers.schedule(after: isBehind ? WorkSlice.pause : 25_000_000) { [self] in
             let due = retries.take(upTo: timers.monotonic, maxCount: WorkSlice.count)

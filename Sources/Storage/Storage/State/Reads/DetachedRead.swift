@@ -1,5 +1,8 @@
 import MVCC
 
+/// `@unchecked Sendable`: a cursor has one owner at a time. The caller of a step uses only its constants until the page arrives.
+extension ReadCursor: @unchecked Sendable {}
+
 /// The next step of a cursor with all that it needs from the write buffers, so that any thread can run it at any later time.
 package struct DetachedStep: Sendable {
     let cursor: ReadCursor

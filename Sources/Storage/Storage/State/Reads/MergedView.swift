@@ -135,7 +135,7 @@ final class MergedView: MVCCView {
     }
 }
 
-/// What reads have found in the file, for the apply thread's cache and count index. `StateMachine.learn` drops what is stale.
+/// The findings of reads in the file, for the apply thread's cache and count index. `StateMachine.learn` drops what is stale.
 package struct ReadFindings: Sendable {
     enum Finding {
         case key(KeyBytes, CachedKey)
