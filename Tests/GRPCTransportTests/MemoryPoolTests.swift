@@ -43,7 +43,9 @@ struct MemoryPoolTests {
     @Test func hostsTakeTurnsOnAllLoopsWithoutTimeout() {
         withBudgets { first, second, loop in
             var (reservations, granted) = ([String: MemoryReservation](), [String]())
-            for (name, budget) in [("g:1", first), ("h:1", first), ("a:1", first), ("a:2", second), ("a:3", first), ("b:1", second)] {
+            for (name, budget) in [
+                ("g:1", first), ("h:1", first), ("a:1", first), ("a:2", second), ("a:3", first), ("b:1", second),
+            ] {
                 reservations[name] = MemoryReservation(in: budget, for: .response, address: Array(name.utf8))
                 _ = reservations[name]?.grow(to: 5000) {
                     granted.append(name)
@@ -61,7 +63,9 @@ struct MemoryPoolTests {
 
     @Test func hostThatFillsTheShareDoesNotBlockAnother() {
         withBudgets { budget, _, _ in
-            let all = ["a:1", "a:2", "a:3", "b:1", "b:2"].map { MemoryReservation(in: budget, for: .response, address: Array($0.utf8)) }
+            let all = ["a:1", "a:2", "a:3", "b:1", "b:2"].map {
+                MemoryReservation(in: budget, for: .response, address: Array($0.utf8))
+            }
             let results = all.map { $0.grow(to: 120) {} }
             #expect(results == [true, true, false, true, false])
         }

@@ -20,7 +20,9 @@ package final class ReadCursor {
     private var branches: [ArraySlice<Operation>] = []
 
     /// - Precondition: No branch of `operation` contains a put or a deletion.
-    package init(_ operation: Operation, client: [UInt8] = [], isNewRequest: Bool = false) { (self.operation, self.client, self.isNewRequest) = (operation, client, isNewRequest) }
+    package init(_ operation: Operation, client: [UInt8] = [], isNewRequest: Bool = false) {
+        (self.operation, self.client, self.isNewRequest) = (operation, client, isNewRequest)
+    }
 
     package var hasBegun: Bool { revisions != nil }
 

@@ -18,7 +18,9 @@ package struct ClientQueue<Element: Sendable>: Sendable {
     package var first: Element? { turns.first.flatMap { hosts[$0]?.numbers.first }.flatMap { entries[$0]?.element } }
 
     /// - Parameter address: `host:port`.
-    package static func host(of address: [UInt8]) -> Host { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.count)] }
+    package static func host(of address: [UInt8]) -> Host {
+        address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.count)]
+    }
 
     /// Returns a number for `remove`.
     package mutating func append(_ element: Element, from address: [UInt8]) -> UInt64 {

@@ -171,11 +171,12 @@ struct RunbookTests {
         let (client, value) = (V3JSONClient(port: member.port), String(repeating: "x", count: 50_000))
         try put("/jobs/state/1", "running", on: member)
         var count = 0
+        // Unflushed writes count by an estimate, so the first alarm may clear itself.
         let isFull = try eventually(within: 60) {
             count += 1
-            return try client.put("/jobs/logs/\(count)", value) == nil
+            return try client.put("/jobs/logs/\(count)", value) == nil && ctl(member, "alarm", "list").contains("NOSPACE")
         }
-        try #require(try isFull && eventually { try ctl(member, "alarm", "list").contains("NOSPACE") })
+        try #require(isFull)
 
         func largestPrefix(in output: String) throws -> String {
             String(try #require(output.firstMatch(of: /PREFIX\n.* (\S+)\n/), "\(output)").1)

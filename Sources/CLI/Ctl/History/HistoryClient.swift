@@ -32,7 +32,7 @@ final class HistoryClient {
     /// The endpoints that have not been asked yet.
     private var candidates: [V3.Endpoint] = []
     private let console: Console
-    /// The nanoseconds by which the cluster's time of day is certainly ahead of this host's, or behind it if negative.
+    /// The nanoseconds by which the cluster's time of day is at most ahead of this host's; 0 unless they certainly differ.
     private var clockDifference: Int128 = 0
     private var ttlReading = (time: Int64(0), at: ContinuousClock.now)
 
@@ -57,7 +57,8 @@ final class HistoryClient {
         let sentAt = Self.systemTime
         let (status, endpoint): (Inspect.Status, _) = try await connection.callAny(statusPath, Inspect.Request())
         let time = Int128(status.origin.time)
-        clockDifference = time - min(max(time, sentAt), Self.systemTime)
+        let certainDifference = time - min(max(time, sentAt), Self.systemTime)
+        clockDifference = abs(certainDifference) > Self.maxClockDifference ? time - sentAt : 0
         ttlReading = (status.origin.ttlTime, .now)
         (members, problems, now) = ([], [], status.current.position)
         candidates = connection.otherEndpoints(than: endpoint, status.origin)
@@ -163,7 +164,7 @@ final class HistoryClient {
 
     /// Resolves a moment. A time after the last entry gives `now`.
     func position(at moment: Moment) async throws -> HistoryPosition {
-        guard case .time(let time) = moment, moment != .latest, abs(clockDifference) > Self.maxClockDifference else {
+        guard case .time(let time) = moment, moment != .latest, clockDifference != 0 else {
             return try await recordedPosition(at: moment)
         }
         // Nothing tells which of the two clocks is right, so the time must mean the same on both.

@@ -43,7 +43,9 @@ package final class MemoryPool: Sendable {
             func addedBytes(_ claim: Claim) -> Int { max(0, min(claim.bytes, maxBytes / 4 * 3) - granted[claim.id, default: 0]) }
             func grant(_ claim: Claim) {
                 let bytes = addedBytes(claim)
-                if tickets.removeValue(forKey: claim.id) != nil { holders[ClientQueue<Claim>.host(of: claim.address), default: 0] += 1 }
+                if tickets.removeValue(forKey: claim.id) != nil {
+                    holders[ClientQueue<Claim>.host(of: claim.address), default: 0] += 1
+                }
                 granted[claim.id, default: 0] += bytes
                 grantedBytes += bytes
                 admitted.append(claim)
@@ -57,7 +59,9 @@ package final class MemoryPool: Sendable {
                 grant(claim)
             }
             // With many holders, memory is soon freed, and newcomers would overtake the queue for ever.
-            if holders.count < 4, holders[host] == nil, grantedBytes <= maxBytes / 4 * 5, let claim = waiting.popFirst(of: host) { grant(claim) }
+            if holders.count < 4, holders[host] == nil, grantedBytes <= maxBytes / 4 * 5, let claim = waiting.popFirst(of: host) {
+                grant(claim)
+            }
             return admitted
         }
     }
@@ -117,7 +121,10 @@ package final class MemoryPool: Sendable {
     }
 
     /// Changes a share and grants what fits then. Returns whether that includes the claim of `id`.
-    private func update(_ purpose: MemoryReservation.Purpose, for id: ObjectIdentifier, of host: ClientQueue<Claim>.Host, _ change: (inout Share) -> Void) -> Bool {
+    private func update(
+        _ purpose: MemoryReservation.Purpose, for id: ObjectIdentifier, of host: ClientQueue<Claim>.Host,
+        _ change: (inout Share) -> Void
+    ) -> Bool {
         let freeBytes = max(maxBytes / 4, usages.reduce(maxBytes) { $0 - $1.stateBytes })
         let admitted = shares.withLockedValue { all in
             change(&all[purpose.rawValue])

@@ -89,9 +89,7 @@ final class ReadPool: Sendable {
         // This thread does not use it again.
         nonisolated(unsafe) let file = try open()
         state.withLockedValue { ($0.files, $0.threads, $0.waking) = (files, 1, 1) }
-        guard environment.startThread(name, { [self] in run(file, isResident: true) }) else {
-            throw .failed("cannot start the \(name) thread; raise the limit on threads (ulimit -u, TasksMax or pids.max)")
-        }
+        WorkerThread(name: name) { [self] in run(file, isResident: true) }.detach()
         wakeThreads()
     }
 
