@@ -17,6 +17,7 @@ package final class LoopTurns: NIOEventLoopMetricsDelegate {
         init(loop: String) { self.loop = loop }
     }
 
+    /// `nonisolated(unsafe)`: each thread sees only its own value.
     private nonisolated(unsafe) let reading = ThreadSpecificVariable<Reading>()
     /// For each loop, the turns within the window that no later one has reached, and therefore the longest first.
     private let records = NIOLockedValueBox<[String: [(end: NIODeadline, nanoseconds: Int64)]]>([:])
