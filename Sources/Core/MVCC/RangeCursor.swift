@@ -76,6 +76,7 @@ struct RangeCursor {
         matches = Int(count)
         let wanted = limit - returned.keys
         var states: [KeyValue] = []
+        states.reserveCapacity(max(0, min(wanted, matches - returned.keys, page.keys, RangeLimit.page.keys)))
         unscanned = try view.visit(
             range, at: revision, isDescending: request.order == .descending, withValues: !request.isKeysOnly
         ) { state in

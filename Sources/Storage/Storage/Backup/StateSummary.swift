@@ -59,7 +59,7 @@ package struct StateSummary {
         try mapErrors { () throws(SQLiteError) in
             let cursor = try rows.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)
             defer { cursor.stop() }
-            while let (_, cached) = try cursor.next() {
+            while let cached = try cursor.next()?.known {
                 guard let state = cached.state else { continue }
                 count += 1
                 sum.add(

@@ -219,16 +219,21 @@ final class MVCCReader {
             self.withValues = withValues
         }
 
+        struct Row {
+            let key: KeyBytes
+            let known: CachedKey
+        }
+
         /// The next key, with its value if requested. A deleted key, if included, has no state.
-        func next() throws(SQLiteError) -> (key: KeyBytes, known: CachedKey)? {
+        func next() throws(SQLiteError) -> Row? {
             guard try rows.step() else { return nil }
             let key = KeyBytes(rows.bytes(0))
-            if rows.integer(4) == 0 { return (key, CachedKey(state: nil, change: rows.integer(1))) }
+            if rows.integer(4) == 0 { return Row(key: key, known: CachedKey(state: nil, change: rows.integer(1))) }
             if withValues, rows.isNull(6) { throw MVCCReader.missing(rows.integer(1), in: file) }
             let state = KeyValue(
                 key: key.bytes, value: withValues ? rows.bytes(6) : [], created: rows.integer(3), modified: rows.integer(2),
                 version: rows.integer(4), lease: rows.integer(5))
-            return (key, CachedKey(state: state, hasValue: withValues, change: rows.integer(1)))
+            return Row(key: key, known: CachedKey(state: state, hasValue: withValues, change: rows.integer(1)))
         }
 
         func stop() { rows.reset() }

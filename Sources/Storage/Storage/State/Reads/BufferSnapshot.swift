@@ -26,21 +26,17 @@ struct BufferSnapshot: Sendable {
     /// The last buffered change of a key at `point`, as the state that it leaves.
     func lookUp(_ key: KeyBytes, at point: ReadPoint) -> CachedKey? {
         for buffer in buffers {
-            guard let (number, change) = buffer.last(of: key, at: point) else { continue }
-            let exists = change.version != 0 && !tombstones.hide(change.state, writtenBy: number, at: point)
-            return CachedKey(state: exists ? change.state : nil, change: number)
+            if let found = buffer.last(of: key, at: point) {
+                return CachedKey(state: state(after: found, at: point), change: found.number)
+            }
         }
         return nil
     }
 
-    /// The changed key that a scan of `range` meets first.
-    func firstKey(in range: KeyRange, isDescending: Bool) -> KeyBytes? {
-        let (start, end) = (KeyBytes(range.start), range.upperBound.map(KeyBytes.init))
-        let keys = buffers.compactMap { buffer in
-            guard isDescending else { return buffer.first { !($0.change.key < start) }?.change.key }
-            return buffer.last { element in end.map { !(element.change.key < $0) } ?? false }?.change.key
-        }
-        return (isDescending ? keys.max() : keys.min()).flatMap { range.contains($0.bytes) ? $0 : nil }
+    /// The state at `point` of a key whose last visible change is `last`.
+    func state(after last: SortedChanges.Element, at point: ReadPoint) -> KeyValue? {
+        let state = last.change.state
+        return state.version == 0 || tombstones.hide(state, writtenBy: last.number, at: point) ? nil : state
     }
 
     /// The tombstones that `point` sees, and a file at `revision` lacks.

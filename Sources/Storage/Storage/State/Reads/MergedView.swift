@@ -69,38 +69,51 @@ final class MergedView: MVCCView {
         _ body: (KeyValue) throws(StorageError) -> Bool
     ) throws(StorageError) -> KeyRange? {
         let unflushed = buffers.tombstones(after: stored.current, at: point)
-        // The rows of deleted ranges are not scanned.
-        var parts = unflushed.remainder(of: range)[...]
-        var cursor: MVCCReader.RowCursor?
-        defer { cursor?.stop() }
-        func nextRow() throws(SQLiteError) -> (key: KeyBytes, known: CachedKey)? {
-            while true {
-                if let row = try cursor?.next() { return row }
-                cursor.take()?.stop()
-                guard let part = isDescending ? parts.popLast() : parts.popFirst() else { return nil }
-                cursor = try rows.makeCursor(
-                    part, withValues: withValues, withDeleted: stored.current > point.revision, isDescending: isDescending)
-            }
+        var changed = buffers.buffers.map { SortedChanges.Cursor($0, range, isDescending: isDescending) }
+        var rest: KeyRange?
+        func order(_ one: KeyBytes, _ other: KeyBytes) -> Int {
+            isDescending ? other.order(against: one) : one.order(against: other)
         }
-        var (row, buffered) = (try mapErrors(nextRow), buffers.firstKey(in: range, isDescending: isDescending))
-        while var key = row?.key ?? buffered {
-            var change: CachedKey?
-            if let next = buffered, isDescending ? next >= key : next <= key {
-                (key, change) = (next, buffers.lookUp(next, at: point))
-                buffered = buffers.firstKey(
-                    in: range.rest(after: next.bytes, isDescending: isDescending), isDescending: isDescending)
+        func firstChanged() -> KeyBytes? { changed.lazy.compactMap { $0.key }.min { order($0, $1) < 0 } }
+        var buffered = firstChanged()
+        /// Returns false if the scan must end.
+        func visit(_ key: KeyBytes, _ row: CachedKey?) throws(StorageError) -> Bool {
+            var (change, found): (SortedChanges.Element?, KeyValue?)
+            if key == buffered {
+                for index in changed.indices.reversed() where changed[index].key == key {
+                    change = changed[index].next(at: point) ?? change
+                }
+                buffered = firstChanged()
             }
-            var found = change?.state?.with(value: withValues)
-            let latest = row?.key == key ? row?.known : nil
-            if change == nil, let latest {
-                found = try mapErrors { () throws(SQLiteError) in
-                    try state(of: key, latest, at: point, unflushed, withValue: withValues)
+            if let change {
+                found = buffers.state(after: change, at: point)?.with(value: withValues)
+            } else if let row {
+                do { found = try state(of: key, row, at: point, unflushed, withValue: withValues) } catch {
+                    throw StorageError(error)
                 }
             }
-            if try found.map(body) == false || isOverdue() { return range.rest(after: key.bytes, isDescending: isDescending) }
-            if latest != nil { row = try mapErrors(nextRow) }
+            guard try found.map(body) == false || isOverdue() else { return true }
+            rest = range.rest(after: key.bytes, isDescending: isDescending)
+            return false
         }
-        return nil
+        // The rows of deleted ranges are not scanned.
+        let parts = unflushed.remainder(of: range)
+        for part in isDescending ? parts.reversed() : parts {
+            let cursor = try mapErrors { () throws(SQLiteError) in
+                try rows.makeCursor(
+                    part, withValues: withValues, withDeleted: stored.current > point.revision, isDescending: isDescending)
+            }
+            defer { cursor.stop() }
+            func nextRow() throws(StorageError) -> MVCCReader.RowCursor.Row? {
+                do { return try cursor.next() } catch { throw StorageError(error) }
+            }
+            while let row = try nextRow() {
+                while let key = buffered, order(key, row.key) < 0 { guard try visit(key, nil) else { return rest } }
+                guard try visit(row.key, row.known) else { return rest }
+            }
+        }
+        while let key = buffered, try visit(key, nil) {}
+        return rest
     }
 
     // MARK: Counts
