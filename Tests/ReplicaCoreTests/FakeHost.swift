@@ -29,6 +29,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var historyQueries: [HistoryQuery] = []
     private(set) var lookups: [(request: V2WatchLookup, handle: Handle)] = []
     private(set) var unwatched: [TreePath] = []
+    private(set) var sent: [PeerMessage] = []
     var persisted: [PersistRequest] = []
     private(set) var logReads: [ClosedRange<UInt64>] = []
     private(set) var applied: [LogEntry] = []
@@ -97,6 +98,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         lookups.append((lookup, handle))
         return handle
     }
+    func withdrawRead(_ number: UInt64) {}
     func unwatch(_ path: TreePath) { unwatched.append(path) }
     func readHistory(_ query: HistoryQuery) { historyQueries.append(query) }
     private func makeV3Handle() -> Handle {
@@ -134,7 +136,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var connections: [MemberID: Int64] { [:] }
     func isConnected(_ member: MemberID) -> Bool { false }
     func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID>) {}
-    func send(_ message: PeerMessage) {}
+    func send(_ message: PeerMessage) { sent.append(message) }
     func flush() {}
     func broadcastTime() {}
     func broadcastDiskSpaceAvailable() {}

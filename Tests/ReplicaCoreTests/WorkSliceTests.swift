@@ -1,3 +1,6 @@
+import Codec
+import MVCC
+import Raft
 import Testing
 
 @testable import ReplicaCore
@@ -6,6 +9,62 @@ import Testing
 struct WorkSliceTests {
     private let host = FakeHost()
 
+    private func fireTimers() { for timer in exchange(&host.timers, with: []) { timer() } }
+
+    /// Fires the timers until `count` reaches `total`, and returns its largest step, starting from 0.
+    private func largestStep(of count: () -> Int, upTo total: Int) -> Int {
+        var largest = count()
+        for _ in 0..<200 where count() < total {
+            let before = count()
+            fireTimers()
+            largest = max(largest, count() - before)
+        }
+        #expect(count() == total)
+        return largest
+    }
+
+    @Test func anyNumberOfReadsWaitAndAreReleasedInSlices() {
+        let replica = host.makeReplica(voters: 3)
+        func receive(_ body: Message.Body) {
+            replica.peers.receive([.raft(Message(from: MemberID(2), to: MemberID(1), term: 1, body: body), payloads: [])])
+        }
+        var served = 0
+        for _ in 0..<70_000 { replica.reads.waitForReadIndex { if $0 == nil { served += 1 } } }
+        fireTimers()
+        receive(.heartbeat(round: 1, commit: 0))
+        // It arrives after the request was sent, so the response does not cover it.
+        replica.reads.waitForReadIndex { _ in Issue.record("a read was released by an earlier round") }
+        for case .raft(let message, _) in host.sent {
+            if case .readIndex(let context) = message.body { receive(.readIndexReply(context: context, index: 0)) }
+        }
+        #expect(largestStep(of: { served }, upTo: 70_000) <= WorkSlice.count)
+        withExtendedLifetime(replica) {}
+    }
+
+    @Test func fullDiskFailsWritesInSlices() {
+        let replica = host.makeReplica(voters: 3) { ($0.maxPendingProposals, $0.maxPendingProposalBytes) = (4, 4096) }
+        var failed = 0
+        for _ in 0..<3000 { _ = replica.writes.propose(.compact(revision: 1), client: []) { _ in failed += 1 } }
+        #expect(failed == 0)
+        replica.receive([.writeStalled(.log, .diskFull)])
+        #expect(largestStep(of: { failed }, upTo: 3000) <= WorkSlice.count)
+        withExtendedLifetime(replica) {}
+    }
+
+    @Test func queuedWriteWaitsOnlyOneTimeoutWithoutALeader() {
+        let replica = host.makeReplica(voters: 3) { $0.maxPendingProposals = 1 }
+        var failed = 0
+        for _ in 0..<2 {
+            host.monotonic += 1
+            _ = replica.writes.propose(.compact(revision: 1), client: []) { _ in failed += 1 }
+        }
+        for step in [replica.context.requestTimeout - 1, 1] {
+            host.monotonic += step
+            replica.work.perform { replica.proposals.failTimedOut(at: host.monotonic) }
+        }
+        #expect(failed == 2)
+    }
+
     @Test func timeoutsAreSpreadOverSeveralTicks() {
         let replica = host.makeReplica(voters: 3)
         replica.start {}
@@ -13,9 +72,7 @@ struct WorkSliceTests {
         for _ in 0..<3000 { replica.reads.waitForReadIndex { _ in failed += 1 } }
         host.monotonic += 60_000_000_000
         let counts = (0..<3).map { _ in
-            let timers = host.timers
-            host.timers = []
-            for timer in timers { timer() }
+            fireTimers()
             return failed
         }
         #expect(counts == [1024, 2048, 3000])

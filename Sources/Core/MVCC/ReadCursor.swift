@@ -4,7 +4,7 @@ package final class ReadCursor {
     package let operation: Operation
     /// The address of the client, so that clients can take turns; empty for the member's own reads.
     package let client: [UInt8]
-    /// Whether the next step is a client's request, which metrics and limits count, rather than further work for one.
+    /// Whether the next step is a client's request, which metrics count, rather than further work for one.
     package private(set) var isNewRequest: Bool
     /// Nil before the first step.
     package private(set) var revisions: ReadableRevisions?

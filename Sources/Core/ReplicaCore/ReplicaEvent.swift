@@ -24,7 +24,7 @@ package enum ReplicaEvent: Sendable {
     /// No client is waiting for these requests any more, so they are not proposed (again). Attempts already in flight may still
     /// commit.
     case abandoned([UInt64])
-    /// Starts a linearizable read. Its number is returned in `readsReleased` or `readsFailed`.
+    /// Starts a linearizable read. Its number is returned in `readsReleased`.
     case readRequested(UInt64)
     /// Confirms leadership with a quorum, and waits until the index is committed but not until it is applied. Checks share their
     /// numbers and result fields with reads. A check fails if this member is not the leader or no quorum responds in time.
@@ -100,7 +100,7 @@ package struct ReplicaEffects: Sendable {
     package var committed: Index?
     /// Reads that may now be served from the current or any later state. `index` is the read index that they waited for.
     package var readsReleased: [(number: UInt64, index: Index)] = []
-    /// Reads that were rejected because the queue is full, and leadership checks that have failed.
+    /// Leadership checks that have failed.
     package var readsFailed: [UInt64] = []
     /// Requests that were rejected because the proposal queue is full. They will never be proposed.
     package var rejected: [UInt64] = []

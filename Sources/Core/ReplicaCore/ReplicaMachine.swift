@@ -40,7 +40,7 @@ package struct ReplicaMachine: Sendable {
     var forwards: ForwardedProposals
     var inbox = ForwardInbox()
     var changes: ConfChangeQueue
-    var reads: ReadIndexQueue
+    var reads = ReadIndexQueue()
     var leadershipChecks = LeadershipChecks()
     var alarms: LogAlarms
     private var diskSpace = DiskSpace.free
@@ -68,7 +68,6 @@ package struct ReplicaMachine: Sendable {
         forwards = ForwardedProposals(incarnation: incarnation, settings: settings)
         // Conservatively assume that any unapplied entry may be a membership change.
         changes = ConfChangeQueue(lastInLog: core.last.index, maxWaiting: settings.maxWaitingChanges)
-        reads = ReadIndexQueue(maxReads: settings.maxReads)
         alarms = LogAlarms(members: members, unapplied: unapplied)
         comparison = StateComparison(id: core.id, isDiverged: isDiverged, incarnation: incarnation)
         updateCachedProperties()
@@ -88,11 +87,8 @@ package struct ReplicaMachine: Sendable {
         case .applied(let position, let requests, let members): handleApplied(position, requests, members, into: &effects)
         case .abandoned(let requests): forwards.abandon(requests)
         case .readRequested(let number):
-            if reads.add(number) {
-                step(.readRequested(context: number), into: &effects)
-            } else {
-                effects.readsFailed.append(number)
-            }
+            reads.add(number)
+            step(.readRequested(context: number), into: &effects)
         case .leadershipCheckRequested(let number, let index) where core.role == .leader:
             leadershipChecks.add(number, committed: index)
             step(.readRequested(context: number), into: &effects)

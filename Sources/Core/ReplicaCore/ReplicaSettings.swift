@@ -25,8 +25,6 @@ package struct ReplicaSettings: Sendable {
     /// The assumed minimum link speed, 1 MB/s. The retransmission timeout is extended by the time that the bytes in flight need
     /// at this speed.
     package var minForwardBytesPerMillisecond = 1000
-    /// The number of pending linearizable reads.
-    package var maxReads = 65_536
     /// The number of queued membership changes. Further changes are rejected with `MembershipError.notNow`.
     package var maxWaitingChanges = 64
     /// Whether this server can run in a cluster of that version. An entry that sets any other version would stop it permanently.

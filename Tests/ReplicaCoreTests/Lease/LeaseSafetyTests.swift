@@ -88,7 +88,7 @@ struct LeaseSafetyTests {
         let number = forwarder.add(1, renews: false, keys: .all, deadline: 1) {
             if case .success(let time) = $0 { responses.append(time) }
         }
-        _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
+        _ = forwarder.handleResponse(number, LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
         for case .other(let body) in forwarder.keys(LeaseKeyQuery(lease: 1, .all), nil).deliveries { body() }
         #expect(responses == [nil])
     }
@@ -98,7 +98,7 @@ struct LeaseSafetyTests {
         for now in 1...100 as ClosedRange<Int64> {
             _ = forwarder.failTimedOut(at: now * 10)
             let number = forwarder.add(1, renews: false, keys: .all, deadline: now * 10 + 15) { _ in }
-            _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
+            _ = forwarder.handleResponse(number, LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
         }
         #expect(forwarder.keyLookups.values.map(\.next) == [[99, 100]])
     }
@@ -108,7 +108,7 @@ struct LeaseSafetyTests {
         var forwarder = LeaseForwarder(lastNumber: 0)
         for _ in 0..<4 {
             let number = forwarder.add(1, renews: false, keys: .all, deadline: 1) { _ in }
-            _ = forwarder.handleResponse(try #require(number), LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
+            _ = forwarder.handleResponse(number, LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
         }
         var (delivered, isWanted) = ([Int](), true)
         while isWanted {

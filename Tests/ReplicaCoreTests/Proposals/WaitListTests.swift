@@ -7,43 +7,32 @@ import Testing
 struct WaitListTests {
     @Test("A waiter is removed only once")
     func waiterIsRemovedOnce() {
-        var list = WaitList<String>(maxPending: 10)
+        var list = WaitList<String>()
         list.add(1, deadline: 5, "one")
         #expect(list.remove(2) == nil)
         #expect(list.remove(1) == "one")
         #expect(list.remove(1) == nil)
         #expect(list.removeExpired(at: 100).isEmpty)
-        #expect(list.removeAll().isEmpty)
-    }
-
-    @Test("The list is full at its limit until a waiter is removed")
-    func listIsFullAtLimitUntilWaiterIsRemoved() {
-        var list = WaitList<Int>(maxPending: 2)
-        list.add(1, deadline: 5, 1)
-        #expect(!list.isFull)
-        list.add(2, deadline: 5, 2)
-        #expect(list.isFull && list.count == 2)
-        _ = list.remove(1)
-        #expect(!list.isFull && list.count == 1)
+        #expect(Array(list.removeAll()).isEmpty)
     }
 
     @Test("Waiters expire at their deadlines, in order and not earlier")
     func waitersExpireAtDeadlineInOrder() {
-        var list = WaitList<UInt64>(maxPending: 100)
+        var list = WaitList<UInt64>()
         for request: UInt64 in 1...10 { list.add(request, deadline: Int64(request) * 10, request) }
         _ = list.remove(3)
         #expect(list.removeExpired(at: 9).isEmpty)
         #expect(list.removeExpired(at: 50) == [1, 2, 4, 5])
         #expect(list.removeExpired(at: 50).isEmpty)
         #expect(list.remove(4) == nil, "a late result finds no waiter")
-        #expect(list.removeAll() == [6, 7, 8, 9, 10])
+        #expect(Array(list.removeAll()) == [6, 7, 8, 9, 10])
         #expect(list.count == 0)
     }
 
     @Test("Under random use, every waiter is removed exactly once", arguments: 1...20)
     func everyWaiterIsRemovedExactlyOnceUnderRandomUse(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
-        var list = WaitList<UInt64>(maxPending: .max)
+        var list = WaitList<UInt64>()
         var removals: [UInt64: Int] = [:]
         var next: UInt64 = 1
         for now in Int64(0)..<4000 {

@@ -10,7 +10,7 @@ struct ReadsTests {
     private let completed = Shared<[String]>([])
     private let node = TreeNode(isDirectory: false, value: [1], created: 4, modified: 4)
 
-    init() { replica = host.makeReplica(voters: 3) { $0.maxPendingReads = 2 } }
+    init() { replica = host.makeReplica(voters: 3) }
 
     /// Returns the number of the read, or 0 if it was rejected.
     @discardableResult
@@ -56,12 +56,10 @@ struct ReadsTests {
         #expect(completed.value == ["first", "second"] && host.v2Reads.count == 1)
     }
 
-    @Test("Pending reads are bounded; timed-out reads fail and withdrawn reads do not complete")
-    func pendingReadsAreBoundedAndWithdrawnReadsDoNotComplete() {
-        let plain = (0..<3).map { _ in read("plain", quorum: false) }
-        let quorum = (0..<3).map { _ in read("quorum", quorum: true) }
-        #expect(completed.value == ["plain overloaded", "quorum overloaded"])
-        completed.change { $0 = [] }
+    @Test("Timed-out reads fail and withdrawn reads do not complete")
+    func timedOutReadsFailAndWithdrawnReadsDoNotComplete() {
+        let plain = (0..<2).map { _ in read("plain", quorum: false) }
+        let quorum = (0..<2).map { _ in read("quorum", quorum: true) }
         replica.withdraw(.read(quorum[0]))
         replica.withdraw(.read(plain[0]))
         #expect(host.v2Reads.map(\.handle.isCancelled) == [true, false])

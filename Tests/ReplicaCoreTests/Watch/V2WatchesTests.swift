@@ -5,7 +5,7 @@ import V2Store
 
 @Suite("v2 watches")
 struct V2WatchesTests {
-    private let fixture = WatchFixture { ($0.watchSliceCost, $0.maxPendingReads) = (200, 3) }
+    private let fixture = WatchFixture { $0.watchSliceCost = 200 }
     private var watches: V2Watches { fixture.replica.v2Watches }
     private var host: FakeHost { fixture.host }
 
@@ -70,10 +70,10 @@ struct V2WatchesTests {
         #expect(once.sink.calls == ["started", "push", "flush"])
     }
 
-    @Test func pendingWatchersAreBoundedAndEndedAtShutdown() {
+    @Test func pendingWatchersAreEndedAtShutdown() {
         let all = (0..<4).map { _ in watch(lookup: nil) }
         watches.endAll()
-        #expect(all.flatMap(\.sink.calls) == ["ended", "ended", "ended", "unavailable"])
+        #expect(all.flatMap(\.sink.calls) == ["ended", "ended", "ended", "ended"])
     }
 
     @Test func fanOutIsSlicedAndSkipsAWatcherThatIsCancelledMeanwhile() {

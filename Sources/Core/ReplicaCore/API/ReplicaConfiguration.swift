@@ -39,7 +39,7 @@ package struct ReplicaConfiguration: Sendable {
     package var retainedEntries = LogCompactionPolicy.defaultRetainedEntries
     /// The number of v2 events retained for watches with a past `waitIndex`.
     package var historyEvents = 1000
-    /// The limit for pending proposals. Further ones are rejected.
+    /// The limit for pending proposals. Further ones wait.
     package var maxPendingProposals = 16384
     /// The limit for the payloads of pending proposals. A single proposal may be larger. Not above
     /// `ReplicaSettings.maxForwardBytes`, at which a follower would reject what could have waited.
@@ -47,9 +47,6 @@ package struct ReplicaConfiguration: Sendable {
     /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one piece.
     package var maxResponseBytes = 128 << 20
     package var v2CacheBytes = 8 << 20
-    /// The limit for each of: requests that wait for ReadIndex, and the v2 reads, v3 reads and v2 watches queued for the apply
-    /// thread. Further ones are rejected.
-    package var maxPendingReads = 65_536
     package var heartbeatMilliseconds: UInt64 = 100
     package var electionMilliseconds: UInt64 = 1000
     /// Replaces the Raft settings that follow from the two values above. Only the simulator sets it.

@@ -11,10 +11,9 @@ struct LeaseForwarder {
         fileprivate var time: LeaseTime?
     }
 
-    private var waitList = WaitList<Request>(maxPending: Self.maxPending)
+    private var waitList = WaitList<Request>()
     private var lastNumber: UInt64
 
-    private static let maxPending = 65_536
     /// Each response is encoded separately, on the event loop. Requests beyond this size wait for the next lookup.
     private static let maxDeliveredBytes = 8 << 20
     private static let bytesPerKey = 64
@@ -26,12 +25,11 @@ struct LeaseForwarder {
     ///   arrive.
     init(lastNumber: UInt64) { self.lastNumber = lastNumber }
 
-    /// Returns the request's number, or nil if too many requests are pending.
+    /// Returns the request's number.
     mutating func add(
         _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?, deadline: Int64,
         _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
-    ) -> UInt64? {
-        guard !waitList.isFull else { return nil }
+    ) -> UInt64 {
         lastNumber += 1
         waitList.add(
             lastNumber, deadline: deadline, Request(lease: lease, renews: renews, keys: keys, completion: completion))
@@ -96,8 +94,8 @@ struct LeaseForwarder {
         return expired.map { Self.failure(of: $0, .timedOut) }
     }
 
-    mutating func failAll(_ reason: Unavailable) -> [DeferredCallback] {
-        waitList.removeAll().map { Self.failure(of: $0, reason) }
+    mutating func failAll(_ reason: Unavailable) -> some Sequence<DeferredCallback> {
+        waitList.removeAll().lazy.map { Self.failure(of: $0, reason) }
     }
 
     private static func failure(of request: Request, _ reason: Unavailable) -> DeferredCallback {

@@ -43,11 +43,9 @@ package final class Leases: ReplicaComponent {
         _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?,
         _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) {
-        if disk.isQuarantined { return completion(.failure(.corrupt)) }
+        if let reason = disk.readRejection { return completion(.failure(reason)) }
         let deadline = timers.monotonic + context.requestTimeout
-        guard !disk.isStopping,
-            let number = forwarder.add(lease, renews: renews, keys: keys, deadline: deadline, completion)
-        else { return completion(.failure(disk.isStopping ? .stopped : .overloaded)) }
+        let number = forwarder.add(lease, renews: renews, keys: keys, deadline: deadline, completion)
         work.perform { attemptRequest(number) }
     }
 
@@ -163,7 +161,7 @@ package final class Leases: ReplicaComponent {
     }
 
     func failTimedOut(at now: Int64) { work.add(contentsOf: forwarder.failTimedOut(at: now)) }
-    func failAll(_ reason: Unavailable) { work.add(contentsOf: forwarder.failAll(reason)) }
+    func failAll(_ reason: Unavailable) { work.inSlices(forwarder.failAll(reason)) { [unowned work] in work.add($0) } }
 
     // MARK: Applied entries
 

@@ -42,7 +42,7 @@ struct ProposalTracker {
 
     enum Schedule { case now, endOfTick, alreadyScheduled }
 
-    private var waitList: WaitList<Pending>
+    private var waitList = WaitList<Pending>()
     /// The total size of the pending proposals.
     private(set) var bytes = 0
     private var adminCount = 0
@@ -53,18 +53,19 @@ struct ProposalTracker {
     /// Whether a task is scheduled to propose the batch at the end of this event-loop tick.
     private var isScheduled = false
     private var lastRequest: UInt64
+    private let maxPending: Int
     private let maxBytes: Int
 
     private static let reservedAdminRequests = 64
     /// The memory that a proposal uses in addition to its value and path.
-    static let overhead = 256
+    private static let overhead = 256
     private static let maxBatchCount = 512
 
     /// - Parameters:
     ///   - lastRequest: Requests are numbered after this one.
     ///   - maxBytes: The limit for the payloads of all pending proposals. A single proposal of any size is admitted.
     init(maxPending: Int, maxBytes: Int, lastRequest: UInt64) {
-        waitList = WaitList(maxPending: maxPending)
+        self.maxPending = maxPending
         self.maxBytes = maxBytes
         self.lastRequest = lastRequest
     }
@@ -79,14 +80,14 @@ struct ProposalTracker {
     // MARK: Admission
 
     /// - Parameter size: The payload size of the command in bytes.
-    func hasCapacity(for size: Int) -> Bool { !waitList.isFull && (bytes == 0 || bytes + size + Self.overhead <= maxBytes) }
+    func hasCapacity(for size: Int) -> Bool {
+        waitList.count < maxPending && (bytes == 0 || bytes + size + Self.overhead <= maxBytes)
+    }
 
     /// Each login with a simple token is such a request. Some are admitted even when writes take all the capacity.
     var hasAdminCapacity: Bool { adminCount < Self.reservedAdminRequests || hasCapacity(for: 0) }
 
-    /// - Parameters:
-    ///   - start: The current time in monotonic nanoseconds.
-    ///   - timeout: Nanoseconds. Must be the same for all proposals.
+    /// Times are monotonic nanoseconds.
     mutating func add(_ payload: EntryPayload, start: Int64, timeout: Int64, _ completion: Completion) {
         let size = payload.size + Self.overhead
         bytes += size
@@ -198,7 +199,7 @@ struct ProposalTracker {
 
     /// Removes all pending proposals, including those still in the batch. The caller fails each with `failure(of:_:)`.
     mutating func takeAll() -> [Pending] {
-        let taken = releaseCapacity(waitList.removeAll())
+        let taken = releaseCapacity(Array(waitList.removeAll()))
         let requests = Set(taken.map(\.request))
         batch.removeAll { requests.contains($0.request) }
         batchBytes = batch.reduce(0) { $0 + $1.size }
@@ -209,15 +210,15 @@ struct ProposalTracker {
     mutating func takeTimedOut(at now: Int64) -> [Pending] { releaseCapacity(waitList.removeExpired(at: now)) }
 
     static func failure(of pending: Pending, _ reason: Unavailable) -> DeferredCallback {
-        failure(of: pending.completion, reason, pending.timing)
+        // A v3 client takes a disk-full error to mean that the write will never be applied, but this one still may be.
+        if case .v3 = pending.completion, reason == .diskFull { return failure(of: pending, .timedOut) }
+        return failure(of: pending.completion, reason, pending.timing)
     }
 
     static func failure(of completion: Completion, _ reason: Unavailable, _ timing: RequestTiming) -> DeferredCallback {
         switch completion {
         case .v2(let completion): .proposal(Reply(completion, .unavailable(reason), timing))
-        // A v3 client takes a disk-full error to mean that the write will never be applied, but this one still may be.
-        case .v3(let completion):
-            .v3Write(Reply(completion, .unavailable(reason == .diskFull ? .timedOut : reason), timing))
+        case .v3(let completion): .v3Write(Reply(completion, .unavailable(reason), timing))
         case .admin(let completion): .admin(Reply(completion, .unavailable(reason), timing))
         }
     }

@@ -10,16 +10,17 @@ package final class Proposals: ReplicaComponent {
         /// Monotonic nanoseconds.
         let start: Int64
         let completion: ProposalTracker.Completion
-
-        var bytes: Int { payload.size + ProposalTracker.overhead }
     }
 
     let context: ReplicaContext
     private let pipeline: CommitPipeline
     private var tracker: ProposalTracker
     /// In the order of arrival, not by caller: the deletion that undoes a cancelled Lock call must not overtake, or be overtaken.
-    private var queued = WaitList<QueuedWrite>(maxPending: .max)
-    private var queuedBytes = 0
+    /// The memory budget or a `RequestWindow` bounds it.
+    private var queued = WaitList<QueuedWrite>()
+    /// When an entry was last applied, in monotonic nanoseconds. A queued write's timeout starts again each time, so that it
+    /// outlasts an overload, but not the loss of the quorum.
+    private var lastProgress: Int64 = 0
     /// Ends the delay of a batch, at `timerDue` in monotonic nanoseconds.
     private var timer: (any Cancellable)?
     private var timerDue: Int64?
@@ -40,13 +41,8 @@ package final class Proposals: ReplicaComponent {
 
     // MARK: Admission
 
-    /// Whether a write can be proposed or queued. The queue has a limit because some calls do not withdraw their write when they
-    /// are cancelled, and the clients' memory budget then no longer counts it.
-    ///
-    /// - Parameter addsData: Only such writes are rejected behind a long flush. Clients release a lock only once.
-    func acceptsWrite(addsData: Bool) -> Bool {
-        queuedBytes < 4 * context.configuration.maxPendingProposalBytes && !(addsData && stateQueue.rejectsWrites)
-    }
+    /// Only writes that add data are rejected behind a long flush. Clients release a lock only once.
+    func acceptsWrite(addsData: Bool) -> Bool { !(addsData && stateQueue.rejectsWrites) }
 
     /// Withdrawn and timed-out proposals count too, until the log thread has written them.
     private func hasCapacity(for payload: EntryPayload) -> Bool {
@@ -58,23 +54,24 @@ package final class Proposals: ReplicaComponent {
         if queued.count == 0, hasCapacity(for: payload) { return propose(payload, completion) }
         let write = QueuedWrite(payload: payload, addsData: addsData, start: timers.monotonic, completion: completion)
         queued.add(payload.request, deadline: write.start + context.requestTimeout, write)
-        queuedBytes += write.bytes
     }
 
     private func proposeQueued() {
-        while let write = queued.oldest(), hasCapacity(for: write.payload) {
+        var rejected = 0
+        while rejected < WorkSlice.count, let write = queued.oldest(), hasCapacity(for: write.payload) {
             _ = queued.remove(write.payload.request)
-            if write.addsData, stateQueue.rejectsWrites {
-                failDequeued(write, .overloaded)
+            if acceptsWrite(addsData: write.addsData) {
+                let timeout = max(0, lastProgress - write.start) + context.requestTimeout
+                tracker.add(write.payload, start: write.start, timeout: timeout, write.completion)
+                addToBatch(write.payload)
             } else {
-                queuedBytes -= write.bytes
-                propose(write.payload, write.completion)
+                rejected += 1
+                failDequeued(write, .overloaded)
             }
         }
     }
 
     private func failDequeued(_ write: QueuedWrite, _ reason: Unavailable) {
-        queuedBytes -= write.bytes
         metrics.counters.proposalsFailed += 1
         work.add(ProposalTracker.failure(of: write.completion, reason, RequestTiming(submitted: write.start, proposed: nil)))
     }
@@ -154,6 +151,7 @@ package final class Proposals: ReplicaComponent {
         let now = timers.monotonic
         tracker.complete(batch, of: context.proposer, pipeline.timeline, at: now, into: &work.callbacks)
         tracker.recordCompletions(at: now)
+        lastProgress = now
     }
 
     func complete(_ request: UInt64, _ outcome: AppliedOutcome) { work.add(tracker.complete(request, outcome)) }
@@ -167,14 +165,16 @@ package final class Proposals: ReplicaComponent {
 
     /// Withdraws a proposal whose client has disconnected. Starts an update if it needs one.
     func withdraw(_ request: UInt64) {
-        if let write = queued.remove(request) { queuedBytes -= write.bytes }
+        _ = queued.remove(request)
         let withdrawn = tracker.withdraw(request)
         if withdrawn != .notPending { metrics.counters.proposalsFailed += 1 }
         if withdrawn == .proposed { work.perform { raft.step(.abandoned([request])) } }
     }
 
     func failTimedOut(at now: Int64) {
-        for write in queued.removeExpired(at: now) { failDequeued(write, .timedOut) }
+        if now - lastProgress >= context.requestTimeout {
+            for write in queued.removeExpired(at: now) { failDequeued(write, .timedOut) }
+        }
         defer { proposeQueued() }
         let late = tracker.takeTimedOut(at: now)
         guard !late.isEmpty else { return }
@@ -190,9 +190,9 @@ package final class Proposals: ReplicaComponent {
     /// Fails all pending proposals, and returns their request IDs. They may still be applied.
     @discardableResult
     func failAll(_ reason: Unavailable) -> [UInt64] {
-        for write in queued.removeAll() { failDequeued(write, reason) }
+        work.inSlices(queued.removeAll()) { [unowned self] in failDequeued($0, reason) }
         let all = tracker.takeAll()
-        for pending in all { work.add(ProposalTracker.failure(of: pending, reason)) }
+        work.inSlices(all) { [unowned self] in work.add(ProposalTracker.failure(of: $0, reason)) }
         return all.map(\.request)
     }
 }

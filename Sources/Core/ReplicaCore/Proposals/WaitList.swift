@@ -1,6 +1,6 @@
 import DequeModule
 
-/// A bounded set of pending requests with deadlines, each of which is removed exactly once. `Waiter` is the caller's state for a
+/// A set of pending requests with deadlines, each of which is removed exactly once. `Waiter` is the caller's state for a
 /// request.
 struct WaitList<Waiter> {
     private struct Deadline {
@@ -9,16 +9,12 @@ struct WaitList<Waiter> {
     }
 
     private var waiters: [UInt64: Waiter] = [:]
-    /// Requests in deadline order, which is also arrival order.
+    /// Requests in arrival order.
     private var deadlines = Deque<Deadline>()
-    private let maxPending: Int
-
-    init(maxPending: Int) { self.maxPending = maxPending }
 
     var count: Int { waiters.count }
-    var isFull: Bool { waiters.count >= maxPending }
 
-    /// `deadline` is in the caller's time unit and must not be earlier than the previous deadline.
+    /// `deadline` is in the caller's time unit. A waiter does not expire before those that were added earlier.
     mutating func add(_ request: UInt64, deadline: Int64, _ waiter: Waiter) {
         waiters[request] = waiter
         deadlines.append(Deadline(request: request, time: deadline))
@@ -50,10 +46,9 @@ struct WaitList<Waiter> {
         return expired
     }
 
-    /// Removes and returns all waiters in arrival order.
-    mutating func removeAll() -> [Waiter] {
-        let all = deadlines.compactMap { waiters.removeValue(forKey: $0.request) }
-        deadlines.removeAll()
-        return all
+    /// Removes all waiters in constant time, and returns them in arrival order.
+    mutating func removeAll() -> AnyIterator<Waiter> {
+        var all = exchange(&self, with: WaitList())
+        return AnyIterator { all.oldest() == nil ? nil : all.remove(all.deadlines[0].request) }
     }
 }

@@ -7,16 +7,8 @@ struct ReadIndexQueue: Sendable {
     private var unconfirmed: Set<UInt64> = []
     private var confirmed = DueQueue<Index>()
     private var failed: [UInt64] = []
-    private let maxReads: Int
 
-    init(maxReads: Int) { self.maxReads = maxReads }
-
-    /// Returns false if the queue is full.
-    mutating func add(_ number: UInt64) -> Bool {
-        guard unconfirmed.count + confirmed.count < maxReads else { return false }
-        unconfirmed.insert(number)
-        return true
-    }
+    mutating func add(_ number: UInt64) { unconfirmed.insert(number) }
 
     mutating func confirm(_ number: UInt64, index: Index) {
         if unconfirmed.remove(number) != nil { confirmed.add(number, at: index) }

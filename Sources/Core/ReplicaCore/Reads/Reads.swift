@@ -46,8 +46,9 @@ package final class Reads: ReplicaComponent {
     /// The applied v2 index, with which the v2 cache is consistent.
     private(set) var keysIndex: UInt64
     private let pipeline: CommitPipeline
-    private let maxPending: Int
-    private var waiters: WaitList<Waiter>
+    private var waiters = WaitList<Waiter>()
+    /// The waiters that will share the next ReadIndex request.
+    private var group: [UInt64] = []
     private var runningV2: [UInt64: RunningV2Read] = [:]
     private var runningV3: [UInt64: RunningV3Read] = [:]
     package let v2Cache: Guarded<ReadCache>
@@ -59,8 +60,6 @@ package final class Reads: ReplicaComponent {
         keysIndex = state.keysIndex
         v2Cache = Guarded(ReadCache(maxBytes: context.configuration.v2CacheBytes))
         v2Cache.withValue { $0.index = state.keysIndex }
-        maxPending = context.configuration.maxPendingReads
-        waiters = WaitList(maxPending: maxPending)
     }
 
     /// Returns a number for a read or a ReadIndex request.
@@ -104,15 +103,11 @@ package final class Reads: ReplicaComponent {
         if let reason = disk.readRejection { return complete(ReadResult(.unavailable(reason), index: 0)) }
         let request = V2Read(number: newNumber(), path: path, isRecursive: recursive, encoder: encoder)
         if quorum {
-            guard skipsReadIndex else {
-                if requestReadIndex(request.number, .v2(request, completion)) { return .read(request.number) }
-                return complete(ReadResult(.unavailable(.overloaded), index: 0))
-            }
+            guard skipsReadIndex else { return requestReadIndex(request.number, .v2(request, completion)) }
             // The read must see everything committed so far. If the loop has seen all of it, the cache is current; otherwise
             // those entries are ahead of this read in the apply thread's queue.
             if isCacheCurrent, let cached = cachedFile(request) { return complete(cached) }
         }
-        guard runningV2.count < maxPending else { return complete(ReadResult(.unavailable(.overloaded), index: 0)) }
         dispatch(request, completion)
         return .read(request.number)
     }
@@ -157,17 +152,13 @@ package final class Reads: ReplicaComponent {
     package func read(
         _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
     ) -> RequestToken {
-        func reject(_ reason: Unavailable) -> RequestToken {
+        if let reason = disk.readRejection {
             completion(.unavailable(reason))
             return .completed
         }
-        if let reason = disk.readRejection { return reject(reason) }
         if cursor.isNewRequest { metrics.counters.mvcc.count(read: cursor.operation) }
         let number = newNumber()
-        guard isSerializable || skipsReadIndex else {
-            return requestReadIndex(number, .v3(cursor, completion)) ? .read(number) : reject(.overloaded)
-        }
-        guard !cursor.isNewRequest || runningV3.count < maxPending else { return reject(.overloaded) }
+        guard isSerializable || skipsReadIndex else { return requestReadIndex(number, .v3(cursor, completion)) }
         dispatch(cursor, number, completion)
         return .read(number)
     }
@@ -191,13 +182,8 @@ package final class Reads: ReplicaComponent {
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
         let reason = disk.readRejection
-        if reason == nil, !skipsReadIndex {
-            let number = newNumber()
-            if requestReadIndex(number, .barrier(completion)) { return .read(number) }
-            completion(.overloaded)
-        } else {
-            completion(reason)
-        }
+        if reason == nil, !skipsReadIndex { return requestReadIndex(newNumber(), .barrier(completion)) }
+        completion(reason)
         return .completed
     }
 
@@ -209,27 +195,38 @@ package final class Reads: ReplicaComponent {
     func confirmLeadership(committed index: Index, completion: @escaping (Unavailable?) -> Void) {
         if raft.isSingleVoter, raft.isLeading, index <= raft.committed { return completion(nil) }
         let number = newNumber()
-        guard enqueue(number, .barrier(completion)) else { return completion(.overloaded) }
+        enqueue(number, .barrier(completion))
         work.perform { raft.step(.leadershipCheckRequested(number, committed: index)) }
     }
 
-    /// Asks the leader for the index that this member must have applied first. Returns false if too many requests are waiting.
-    private func requestReadIndex(_ number: UInt64, _ continuation: Continuation) -> Bool {
-        guard enqueue(number, continuation) else { return false }
-        work.perform { raft.step(.readRequested(number)) }
-        return true
+    /// Asks the leader for the index that this member must have applied first.
+    ///
+    /// Beyond one `WorkSlice`, waiters share their requests, so that no step of the machine has work for each of them.
+    private func requestReadIndex(_ number: UInt64, _ continuation: Continuation) -> RequestToken {
+        enqueue(number, continuation)
+        if waiters.count <= WorkSlice.count {
+            work.perform { raft.step(.readRequested(number)) }
+        } else {
+            if group.isEmpty { timers.schedule(after: WorkSlice.pause) { [weak self] in self?.requestReadIndexForGroup() } }
+            group.append(number)
+        }
+        return .read(number)
     }
 
-    private func enqueue(_ number: UInt64, _ continuation: Continuation) -> Bool {
-        guard !waiters.isFull else { return false }
+    private func requestReadIndexForGroup() {
+        guard !disk.isStopping else { return }
+        let (number, members) = (newNumber(), exchange(&group, with: []))
+        enqueue(number, .action { [unowned self] in work.inSlices(members) { [unowned self] in release($0) } })
+        work.perform { raft.step(.readRequested(number)) }
+    }
+
+    private func enqueue(_ number: UInt64, _ continuation: Continuation) {
         let now = timers.monotonic
         waiters.add(
             number, deadline: now + context.requestTimeout, Waiter(number: number, start: now, continuation: continuation))
-        return true
     }
 
-    /// Resumes a request whose read index has been applied. It was already admitted, so the limit for running reads does not
-    /// apply.
+    /// Resumes a request whose read index has been applied.
     func release(_ number: UInt64) {
         guard let waiter = waiters.remove(number) else { return }
         switch waiter.continuation {
@@ -275,12 +272,13 @@ package final class Reads: ReplicaComponent {
     }
 
     func failAll(_ reason: Unavailable) {
-        for waiter in waiters.removeAll() { fail(waiter, reason) }
-        let (v2, v3) = (runningV2.sorted { $0.key < $1.key }, runningV3.sorted { $0.key < $1.key })
-        (runningV2, runningV3) = ([:], [:])
+        work.inSlices(waiters.removeAll()) { [unowned self] in fail($0, reason) }
+        var (v2, v3) = (exchange(&runningV2, with: [:]), exchange(&runningV3, with: [:]))
         let result = ReadResult(.unavailable(reason), index: 0)
-        for completion in v2.compactMap(\.value.completion) { work.add(.read(Reply(completion, result))) }
-        for (_, read) in v3 { work.add(.v3Read(Reply(read.completion, .unavailable(reason), read.timing))) }
+        work.inSlices(v2.keys.sorted() + v3.keys.sorted()) { [unowned work] number in
+            work.add(v2.removeValue(forKey: number)?.completion.map { .read(Reply($0, result)) })
+            work.add(v3.removeValue(forKey: number).map { .v3Read(Reply($0.completion, .unavailable(reason), $0.timing)) })
+        }
     }
 
     /// Withdraws a read whose client has disconnected. Starts an update if it needs one.
@@ -291,6 +289,7 @@ package final class Reads: ReplicaComponent {
             read.operation.cancel()
         } else {
             runningV3.removeValue(forKey: number)?.operation?.cancel()
+            stateQueue.withdrawRead(number)
         }
     }
 

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// Runs each update of a replica in phases, so that callbacks never run in the middle of a state change:
 ///
 ///     1. body               changes the machine and the components, and collects callbacks
@@ -20,8 +22,31 @@ final class DeferredWork {
     private var isRunningCallbacks = false
     /// Updates that connections triggered synchronously during the current update.
     private var updates: [() -> Void] = []
+    private let timers: any ReplicaTimers
+    /// Each call handles one element of a list, or returns false at its end.
+    private var slicedLists = Deque<() -> Bool>()
 
-    init(network: any PeerNetwork) { self.network = network }
+    init(network: any PeerNetwork, timers: any ReplicaTimers) { (self.network, self.timers) = (network, timers) }
+
+    /// Calls `body` for each element in later updates, one `WorkSlice` at a time.
+    func inSlices<Element>(_ elements: some Sequence<Element>, _ body: @escaping (Element) -> Void) {
+        if slicedLists.isEmpty { scheduleSlice() }
+        var rest = elements.makeIterator()
+        slicedLists.append { rest.next().map(body) != nil }
+    }
+
+    /// Continues the work of `inSlices` within the current update.
+    func runSlice(count: Int) {
+        for _ in 0..<count {
+            guard let step = slicedLists.first else { return }
+            if !step() { _ = slicedLists.removeFirst() }
+        }
+        if !slicedLists.isEmpty { scheduleSlice() }
+    }
+
+    private func scheduleSlice() {
+        timers.schedule(after: WorkSlice.pause) { [weak self] in self?.perform { self?.runSlice(count: WorkSlice.count) } }
+    }
 
     /// Runs `body` as an update, or as part of the update in progress.
     func perform(_ body: () -> Void) {

@@ -103,6 +103,8 @@ package final class Replica: ReplicaComponent {
             v2Watches.endAll()
             v3Watches.endAll(.stopped)
             leases.failAll(.stopped)
+            // There are no more heartbeats to delay.
+            work.runSlice(count: .max)
             copies.stop()
             leadership.stop()
         }
@@ -164,7 +166,7 @@ package final class Replica: ReplicaComponent {
         for read in effects.readsReleased {
             if startup.isBarrier(read.number) { startup.handleCaughtUp() } else { reads.release(read.number) }
         }
-        for number in effects.readsFailed { reads.fail(number, .overloaded) }
+        for number in effects.readsFailed { reads.fail(number, .noLeader) }
         if effects.makeStateDurable { stateQueue.makeDurable(upTo: raft.committed) }
         if let target = effects.compactLog { pipeline.compactLog(upTo: target) }
         for member in effects.sendSnapshot { copies.requestSnapshot(for: member) }

@@ -28,7 +28,7 @@ final class ReplicaContext {
         proposer = Proposer(member: id, run: host.run)
         firstNumber = host.run >> 1
         let incarnation = UInt64(max(0, host.timers.systemTime) / 1_000_000)
-        work = DeferredWork(network: host.network)
+        work = DeferredWork(network: host.network, timers: host.timers)
         clock = ClusterClock(host.timers, lastTime: stored.state.newestTime, ttlClockOffset: stored.state.ttlClockOffset)
         disk = DiskState(isQuarantined: stored.isDiverged)
         let machine = stored.makeMachine(

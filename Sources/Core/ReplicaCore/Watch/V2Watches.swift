@@ -43,8 +43,6 @@ package final class V2Watches: ReplicaComponent {
             sink.ended()
         } else if disk.isQuarantined {
             sink.unavailable(.corrupt)
-        } else if watchers.count - index.count >= context.configuration.maxPendingReads {
-            sink.unavailable(.overloaded)
         } else {
             let lookup = V2WatchLookup(token: token, path: path, isRecursive: recursive, since: since)
             let watcher = Watcher(lookup, isStream: isStream, sink: sink)

@@ -25,6 +25,8 @@ final class ServiceContext {
     let cluster: any MaintenanceBackend
     let authorizer: V3Authorizer
     let gate: AccessGate
+    let leaseChanges = RequestWindow(permits: 1024)
+    let lockWrites = RequestWindow(permits: 4)
     let leaseAuthorizer: LeaseAuthorizer
     let limits: V3Limits
     let shared: SharedClientState

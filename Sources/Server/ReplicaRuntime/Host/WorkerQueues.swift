@@ -104,6 +104,7 @@ final class WorkerQueues: LogQueue, StateQueue {
         return read
     }
 
+    func withdrawRead(_ number: UInt64) { addToBatch(.withdraw(number: number)) }
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
     func readHistory(_ query: HistoryQuery) { addToBatch(.history(query)) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }

@@ -204,6 +204,8 @@ final class ApplyWorker: @unchecked Sendable {
                 queuedBytes.subtract(entries.bytes(chunk.indices), ordering: .relaxed)
                 try flushIfFull(&messages)
             }
+        case .read(let listing) where listing.cancellation.isCancelled:
+            messages.append(.read(number: listing.number, ReadResult(.unavailable(.stopped), index: 0)))
         case .read(let listing): try read(listing, &messages)
         case .watch(let scan):
             stateMachine.watched.add(scan.path)

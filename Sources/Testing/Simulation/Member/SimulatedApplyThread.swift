@@ -190,6 +190,7 @@ final class SimulatedApplyThread: StateQueue {
         return SimulatedLoop.Handle()
     }
 
+    func withdrawRead(_ number: UInt64) {}
     func unwatch(_ path: TreePath) { submit { $0.stateMachine.watched.remove(path) } }
 
     func readHistory(_ query: HistoryQuery) {

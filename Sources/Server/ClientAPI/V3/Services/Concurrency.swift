@@ -38,16 +38,21 @@ final class Concurrency {
         _ txn: Txn, _ caller: V3Caller, isCleanup: Bool = false,
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
-        // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
-        let isAllowed = { [context] in isCleanup || context.authorizer.mayStillRead(caller, .txn(txn)) }
-        if isAllowed() { return propose(txn, caller, body) }
-        context.authorizer.catchUp(for: caller) { [self] in
-            if isAllowed() { propose(txn, caller, body) } else { body(.failure(V3Error.permissionDenied.withoutCode)) }
+        if isCleanup { return propose(txn, caller, holding: nil, body) }
+        // The transaction repeats the key and the value.
+        context.lockWrites.enter(caller, on: context.loop, bytes: 1024 + 4 * caller.trace.requestBytes) { [self] place in
+            // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
+            let isAllowed = { [context] in context.authorizer.mayStillRead(caller, .txn(txn)) }
+            if isAllowed() { return propose(txn, caller, holding: place, body) }
+            context.authorizer.catchUp(for: caller) { [self] in
+                guard isAllowed() else { return body(.failure(V3Error.permissionDenied.withoutCode)) }
+                propose(txn, caller, holding: place, body)
+            }
         }
     }
 
     private func propose(
-        _ txn: Txn, _ caller: V3Caller,
+        _ txn: Txn, _ caller: V3Caller, holding place: AnyObject?,
         _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
     ) {
         var bytes: Int?
@@ -62,6 +67,7 @@ final class Concurrency {
         context.traffic.count(.txn(txn), by: caller)
         // Never withdrawn: if the caller cancels, its cleanup undoes the transaction's effect.
         context.kv.propose(.operation(.txn(txn)), client: caller.client) { result in
+            extendLifetime(place)
             switch result {
             case .done(.operation(.txn(let succeeded, let results)), let revision): body(.success((succeeded, results, revision)))
             case .done: body(.failure(.malformed))

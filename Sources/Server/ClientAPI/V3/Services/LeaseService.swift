@@ -11,6 +11,8 @@ final class LeaseService {
 
     private let context: ServiceContext
     private let listings = SharedResult<Listing>()
+    /// Lookups can be slow, so they do not share the window of renewals.
+    private let lookups = RequestWindow(permits: 256)
 
     /// etcd's maximum TTL, in seconds.
     static let maxTTL: Int64 = 9_000_000_000
@@ -53,7 +55,7 @@ final class LeaseService {
             return completion(.failure(error))
         }
         // Apply checks permissions too, but a revoke in the leader's log already suspends the lease's renewal and expiry.
-        context.leaseAuthorizer.check(caller, may: .write, leases: [request.id]) { [context] error in
+        context.admitChange(of: request.id, by: caller) { [context] error, _ in
             if let error { return completion(.failure(error)) }
             let token = context.kv.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) { result in
                 completion(context.makeResponse(result) { _, header in ByteBuffer(header: header) })
@@ -63,30 +65,38 @@ final class LeaseService {
     }
 
     func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        context.kv.timeToLive(lease: request.id, keys: request.keys ? .all : nil) { [context] result in
-            switch result {
-            case .failure(let reason): completion(.failure(V3Error(reason)))
-            case .success(let time?)
-            where !time.keys.allSatisfy({ context.authorizer.mayStillRead(caller.identity, KeyRange($0)) }):
-                completion(.failure(.permissionDenied))
-            case .success(let time):
-                var buffer = ByteBuffer(header: context.header)
-                buffer.writeField(2, request.id)
-                buffer.writeField(3, time?.remainingSeconds ?? -1)
-                buffer.writeField(4, time?.grantedSeconds ?? 0)
-                for key in time?.keys ?? [] { buffer.writeField(5, key) }
-                completion(.success(buffer))
+        lookups.enter(caller, on: context.loop) { [context] place in
+            context.kv.timeToLive(lease: request.id, keys: request.keys ? .all : nil) { result in
+                extendLifetime(place)
+                switch result {
+                case .failure(let reason): completion(.failure(V3Error(reason)))
+                case .success(let time?)
+                where !time.keys.allSatisfy({ context.authorizer.mayStillRead(caller.identity, KeyRange($0)) }):
+                    completion(.failure(.permissionDenied))
+                case .success(let time):
+                    var buffer = ByteBuffer(header: context.header)
+                    buffer.writeField(2, request.id)
+                    buffer.writeField(3, time?.remainingSeconds ?? -1)
+                    buffer.writeField(4, time?.grantedSeconds ?? 0)
+                    for key in time?.keys ?? [] { buffer.writeField(5, key) }
+                    completion(.success(buffer))
+                }
             }
         }
     }
 
     func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        lookups.enter(caller, on: context.loop) { [self] in list(caller, holding: $0, completion) }
+    }
+
+    private func list(_ caller: V3Caller, holding place: AnyObject, _ completion: @escaping UnaryCompletion) {
         // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
         let token = context.kv.waitForReadIndex { [self] failure in
             if let failure { return completion(.failure(V3Error(failure))) }
             let respond = { [context] (listing: Listing) in
                 if caller.isCancelled { return }
                 context.leaseAuthorizer.check(caller, may: .read, leases: listing.leases[...]) { error in
+                    extendLifetime(place)
                     completion(error.map { .failure($0) } ?? .success(listing.response))
                 }
             }
@@ -110,6 +120,13 @@ final class LeaseService {
 extension ServiceContext {
     /// The minimum TTL in seconds: 1.5 election timeouts, so that no lease expires during an election.
     var minLeaseTTL: Int64 { Int64((replica.status.electionTimeoutMilliseconds * 3 / 2 + 999) / 1000) }
+
+    /// Waits for a place in `leaseChanges`, and then checks the caller's permission to renew or revoke the lease.
+    fileprivate func admitChange(of lease: Int64, by caller: V3Caller, _ body: @escaping (V3Error?, AnyObject) -> Void) {
+        leaseChanges.enter(caller, on: loop) { [self] place in
+            leaseAuthorizer.check(caller, may: .write, leases: [lease]) { body($0, place) }
+        }
+    }
 
     /// - Parameter id: 0 picks an unused random ID.
     /// - Parameter completion: Receives the lease ID.
@@ -170,14 +187,17 @@ final class KeepAliveCall: RequestStream {
             let sequence = firstSequence + pending.count
             pending.append(PendingRenewal(lease: lease))
             responseStream.chargeState(Self.bytesPerRequest)
-            if !isPaused, pending.count >= Self.maxPending {
+            if !isPaused, pending.count >= Self.maxPending || context.leaseChanges.isFull {
                 isPaused = true
                 responseStream.pauseRequests()
             }
-            context.leaseAuthorizer.check(caller, may: .write, leases: [lease]) { [weak self, lease] error in
+            context.admitChange(of: lease, by: caller) { [weak self, lease] error, place in
                 guard let self, !hasEnded else { return }
                 if let error { return finish(error) }
-                context.kv.keepAlive(lease: lease) { [weak self] in self?.handleRenewal($0, sequence) }
+                context.kv.keepAlive(lease: lease) { [weak self] in
+                    extendLifetime(place)
+                    self?.handleRenewal($0, sequence)
+                }
             }
         } catch {
             finish(error)

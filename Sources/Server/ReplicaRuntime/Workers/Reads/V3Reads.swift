@@ -18,6 +18,8 @@ final class V3Reads: @unchecked Sendable {
         /// The next step of a cursor.
         case read(ReadCursor, number: UInt64)
         case cancellable(CancellableRead)
+        /// Removes a read whose client has left from the queue.
+        case withdraw(number: UInt64)
         /// Reads the history for a group of unsynced watchers.
         case history(HistoryQuery)
         /// Lists the keys of a large lease. All entries that were applied before the request are flushed.
@@ -32,6 +34,8 @@ final class V3Reads: @unchecked Sendable {
     /// The scans that are detached and have not ended.
     private let runningScans = Atomic<Int>(0)
     private var waitingScans = ClientQueue<Request>()
+    /// The tickets of the reads in `waitingScans`, by their number.
+    private var tickets: [UInt64: UInt64] = [:]
     /// The jobs for `submitJobs`.
     private var newPoints: [ReadPool.Job] = []
     private var newScans: [ReadPool.Job] = []
@@ -42,8 +46,8 @@ final class V3Reads: @unchecked Sendable {
         return request.range.end == .single && request.range.start.count <= 1024
     }
 
-    /// The event loop admits no more reads than this, but it forgets those that are cancelled.
-    private static let maxQueued = 65_536
+    /// Further single keys wait with the scans, where clients take turns and a read can be withdrawn.
+    private static let maxQueuedPoints = 8192
     private static let maxRunningScans = 8
     /// The limits for one history query, after which other work runs.
     private static let maxHistoryEvents = 4096
@@ -85,29 +89,28 @@ final class V3Reads: @unchecked Sendable {
 
     /// Returns the result if there is one already.
     func handle(_ request: Request, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
-        var client: [UInt8] = []
         switch request.unwrapped {
         case nil, .cancellable: return nil
+        case .withdraw(let number):
+            if let ticket = tickets.removeValue(forKey: number) { _ = waitingScans.remove(ticket) }
+            return nil
         case .read(let cursor, let number):
             if let page = try machine.readFromMemory(cursor) {
                 if case .success(let page) = page, !page.isLast { pin(cursor) }
                 return .v3Read(number: number, MVCCResult(page, revision: machine.revisions.current))
             }
-            let isPoint = Self.isPointRead(cursor.operation)
-            guard !cursor.isNewRequest || (isPoint ? points.count + newPoints.count : waitingScans.count) < Self.maxQueued else {
-                return .v3Read(number: number, .unavailable(.overloaded))
-            }
-            guard !isPoint else {
+            if Self.isPointRead(cursor.operation), points.count + newPoints.count < Self.maxQueuedPoints {
                 newPoints.append(ReadPool.Job(run: makeStep(of: cursor, number, machine)))
-                return nil
+            } else {
+                tickets[number] = waitingScans.append(request, from: cursor.client)
             }
-            client = cursor.client
+            return nil
         case .history(let query):
             guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else { return try readHistory(query, machine) }
             if query.wantsPrevious { machine.wantsPrevious = true }
         case .leaseKeys: break
         }
-        _ = waitingScans.append(request, from: client)
+        _ = waitingScans.append(request, from: [])
         return nil
     }
 
@@ -131,6 +134,7 @@ final class V3Reads: @unchecked Sendable {
     private func start(_ request: Request, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
         switch request.unwrapped {
         case .read(let cursor, let number):
+            tickets[number] = nil
             let isFirst = !cursor.hasBegun
             startScan(makeStep(of: cursor, number, machine))
             if isFirst { pin(cursor) }
@@ -151,7 +155,7 @@ final class V3Reads: @unchecked Sendable {
             startScan { (file) throws(StorageError) in
                 .leaseKeys(LeaseKeyQuery(lease: lease, .all), try file.flushedKeys(ofLease: lease))
             }
-        case nil, .cancellable: break
+        case nil, .cancellable, .withdraw: break
         }
         return nil
     }
