@@ -174,6 +174,15 @@ struct AccessMatrixTests {
 
     @Test func v3MethodsAdmitExactlyTheExpectedCallers() throws {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
+        // Some handlers pass work to other threads, which they can do only from their loop.
+        let results = try loop.submit { try Self.callAllMethods(on: loop) }.wait()
+        for (call, admitted, expected) in results { #expect(admitted == expected, "\(call)") }
+    }
+
+    private typealias Admission = (call: String, admitted: [Caller], expected: [Caller]?)
+
+    private static func callAllMethods(on loop: any EventLoop) throws -> [Admission] {
+        var results: [Admission] = []
         let hasher = PasswordHasher(loop: loop)
         var raise = Etcdserverpb_AlarmRequest()
         raise.action = .activate
@@ -192,12 +201,14 @@ struct AccessMatrixTests {
                 let row = Self.methods.first { _, names in
                     names.split(separator: " ").contains { path.hasSuffix($0.contains("/") ? ".\($0)" : "/\($0)") }
                 }
-                let audience = try #require(row?.0, "\(path) has no expectation")
-                #expect(admitted(to: method, Self.request(for: path)) == audience.callers(in: setting), "\(path), \(setting)")
+                results.append(("\(path), \(setting)", admitted(to: method, request(for: path)), row?.0.callers(in: setting)))
             }
             let alarm = try #require(services.methods["/etcdserverpb.Maintenance/Alarm"])
-            #expect(admitted(to: alarm, raise.encoded) == Audience.administration.callers(in: setting), "\(setting)")
+            results.append(
+                ("raising an alarm, \(setting)", admitted(to: alarm, raise.encoded), Audience.administration.callers(in: setting))
+            )
         }
+        return results
     }
 
     /// An empty request, except where the handler would reject that with an authorization error.
@@ -208,7 +219,7 @@ struct AccessMatrixTests {
         return path.hasSuffix("Watch/Watch") ? ByteBuffer(bytes: [0x0a, 0]) : ByteBuffer()
     }
 
-    /// The error and the stream messages of a call, as text. Nothing here is asynchronous: no caller sends a password.
+    /// The error and the stream messages of a call, as text. Admission is synchronous: no caller sends a password.
     private static func call(_ method: V3Method, _ message: ByteBuffer, as caller: Caller) -> String {
         let client = V3Caller(address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
         defer { client.cancel() }

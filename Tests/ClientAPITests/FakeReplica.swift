@@ -141,7 +141,11 @@ final class FakeReplica: V2Backend {
     var isQuarantined: Bool { false }
     var quarantinedMembers: [UInt64] { [] }
     func takeTiming() -> RequestTiming? { nil }
-    func scheduleBulkWork(_ body: @escaping () -> Void) { body() }
+    /// If not nil, bulk work queues here.
+    var heldBulkWork: [() -> Void]?
+    func scheduleBulkWork(_ body: @escaping () -> Void) { if heldBulkWork?.append(body) == nil { body() } }
+
+    func runHeldBulkWork() { for body in heldBulkWork.take() ?? [] { body() } }
     func refreshStatistics(completion: @escaping () -> Void) { completion() }
 
     func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
@@ -269,7 +273,6 @@ final class FakeReplica: V2Backend {
         }
     }
 
-    var onV3AuthChange: (() -> Void)?
     var tokens: [[UInt8]: AuthName] = [:]
 
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
@@ -278,7 +281,6 @@ final class FakeReplica: V2Backend {
         switch authStore.v3.apply(command) {
         case .success(let outcome):
             if case .loggedIn(let user, let digest) = outcome { tokens[digest] = user.name }
-            onV3AuthChange?()
             onAuthChange?()
             completion(.done(outcome))
         case .failure(let error): completion(.refused(error))

@@ -29,6 +29,10 @@ final class FakeStore {
     var heldKeepAlives: [(Result<LeaseTime?, Unavailable>) -> Void]?
     /// The same for time-to-live requests.
     var heldLookups: [(Result<LeaseTime?, Unavailable>) -> Void]?
+    /// If not nil, the reports of new watches queue here.
+    var heldCreations: [() -> Void]?
+    /// Called on the thread that computes a list of leases.
+    var onLeaseList: @Sendable () -> Void = {}
     var unavailable: Unavailable?
     fileprivate var streams: [UInt64: Stream] = [:]
     fileprivate var lastStream: UInt64 = 0
@@ -117,7 +121,12 @@ extension FakeReplica: KVBackend {
         return .completed
     }
 
-    func listLeases(completion: @escaping ([Int64]) -> Void) { completion(store.store.table.leases.map(\.id)) }
+    func listLeases(completion: @escaping (@escaping LeaseList) -> Void) {
+        completion { [leases = store.store.table.leases.map(\.id), onList = store.onLeaseList] in
+            onList()
+            return leases
+        }
+    }
 
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         if store.heldKeepAlives?.append(completion) != nil { return }
@@ -150,7 +159,8 @@ extension FakeReplica: KVBackend {
     func add(_ watch: MVCCWatch, to stream: WatchStreamToken) {
         guard let existing = store.streams[stream.number] else { return }
         let current = store.store.current
-        existing.sink.created(watch: watch.id, revision: current)
+        let report = { existing.sink.created(watch: watch.id, revision: current) }
+        if store.heldCreations?.append(report) == nil { report() }
         if watch.since > 0, watch.since < store.store.compacted {
             existing.sink.cancelled(watch: watch.id, compacted: store.store.compacted, revision: current)
             return existing.sink.flush()

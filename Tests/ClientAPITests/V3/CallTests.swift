@@ -6,6 +6,7 @@ import MVCC
 import NIOCore
 import NIOEmbedded
 import NIOPosix
+import ReplicaCore
 import ReplicaRuntime
 import SwiftProtobuf
 import Testing
@@ -141,6 +142,33 @@ struct CallTests {
         let refusal = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
         #expect(refusal.created && refusal.canceled && refusal.watchID == -1 && refusal.cancelReason.contains("too many watches"))
         #expect(responseStream.end == nil && replica.openStreams == 1)
+    }
+
+    @Test func streamPausesItsRequestsUntilItsWatchesAreCreated() throws {
+        let responseStream = CollectingResponseStream()
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream)
+        replica.store.heldCreations = []
+        for _ in 0..<70 { call.receive(watch("a")) }
+        #expect(responseStream.pauses == 1)
+        for report in replica.store.heldCreations.take() ?? [] { report() }
+        #expect(responseStream.pauses == 0 && responseStream.messages.count == 70)
+    }
+
+    @Test func revokedWatchesEndInSlicesAndGetNoEventMeanwhile() throws {
+        let responseStream = CollectingResponseStream()
+        let call = WatchCall(services.context, V3Caller(address: []), responseStream)
+        for _ in 0..<300 { call.receive(watch("a")) }
+        let root = Array("root".utf8)
+        for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
+            if case .enable = command { replica.heldBulkWork = [] }
+            replica.changeV3Auth(command, client: []) { _ in }
+        }
+        let event = SharedMVCCEvent(MVCCEvent(KeyValue(key: Array("a".utf8), created: 2, modified: 2, version: 1)))
+        for number: Int64 in 1...150 { call.events([event], watch: number, revision: nil) }
+        #expect(responseStream.messages.count < 600)
+        replica.runHeldBulkWork()
+        let responses = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self).dropFirst(300)
+        #expect(responses.map(\.canceled) == Array(repeating: true, count: 300))
     }
 
     @Test("A watch with a negative start revision is cancelled as compacted, and the stream stays open")

@@ -192,16 +192,23 @@ struct V3WatchesTests {
         #expect(sink.calls == ["hold 1: 5", "discard 1", "cancelled 1 12"] && host.historyQueries.isEmpty)
     }
 
-    @Test func noPieceIsReadUntilMemoryIsAvailable() throws {
-        watch(1)
-        watches.isClientMemoryExhausted = { true }
+    @Test(arguments: [false, true])
+    func onlyWatchersWithEventsInALargeRevisionWaitForMemory(hasPieces: Bool) throws {
+        openSynced(1...1)
+        openSynced(2...2, key: "/idle")
         applyLargeDeletion()
-        try respond(pieces: 0)
+        try respond(pieces: 0, hasPieces ? 1 : 0)
+        watches.isClientMemoryExhausted = { true }
+        try respond(pieces: 1)
+        try respond(pieces: 2, isLast: true)
         tick()
-        #expect(host.historyQueries.isEmpty)
+        #expect(watches.counts.unsynced == 1 && host.historyQueries.isEmpty && sink.calls.count == (hasPieces ? 2 : 0))
         watches.isClientMemoryExhausted = { false }
         tick()
-        #expect(host.historyQueries.map(\.cursor?.change) == [1])
+        #expect(host.historyQueries.map { $0.cursor != nil } == [hasPieces])
+        if !hasPieces { try respond(pieces: 0, 1, 1) }
+        try respond(pieces: 2, isLast: true)
+        #expect(sink.calls == ["hold 1: 1", "hold 1: 1", "hold 1: 2", "send 1"] && watches.counts.unsynced == 0)
     }
 
     @Test func snapshotDiscardsHeldEventsAndTheResponseToTheirQuery() throws {
@@ -275,6 +282,28 @@ struct V3WatchesTests {
         tick(after: 4_000_000_000)
         resume()
         #expect(host.heldRevisions.isEmpty && sink.calls.last == "cancelled 1 12")
+    }
+
+    @Test func watcherThatWaitsForTheServerKeepsItsPin() throws {
+        watch(1)
+        sink.acceptsEvents = false
+        apply(11...13, compacted: 13)
+        resume()
+        tick(after: 4_000_000_000)
+        for last: Int64 in [11, 13] { try respond(upTo: last) }
+        #expect(sink.calls.dropFirst() == ["events 1: 11", "events 1: 12 13"])
+    }
+
+    @Test func watcherThatIsRewoundBelowItsPinSurvivesACompaction() throws {
+        watch(1)
+        apply(11...12)
+        sink.acceptsEvents = false
+        apply(13...13)
+        watches.rewind(watch: 1, of: stream, to: 11) {}
+        apply(14...14, compacted: 14)
+        resume()
+        try respond(upTo: 14)
+        #expect(sink.calls.last == "events 1: 11 12 13 14")
     }
 
     @Test func watchersOfOneStreamGetFullHistoryUnderBackpressure() throws {

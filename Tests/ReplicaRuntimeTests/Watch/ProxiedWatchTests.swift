@@ -76,6 +76,46 @@ struct ProxiedWatchTests {
         try await host.stop()
     }
 
+    /// Counts the deliveries between flushes, up to a progress notification.
+    private final class BurstSink: MVCCWatchSink {
+        let acceptsEvents = true
+        private let caughtUp: EventLoopPromise<[Int]>
+        private var bursts = [0]
+
+        init(_ caughtUp: EventLoopPromise<[Int]>) { self.caughtUp = caughtUp }
+
+        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) { bursts[bursts.count - 1] += 1 }
+        func flush() { bursts.append(0) }
+        func progress(watch: Int64?, revision: Int64) { caughtUp.succeed(bursts) }
+        func created(watch: Int64, revision: Int64) {}
+        func hold(_ events: [SharedMVCCEvent], watch: Int64) {}
+        func endHolding(watch: Int64, sendingAt revision: Int64?) {}
+        func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
+        func ended(_ reason: Unavailable) { caughtUp.fail(reason) }
+    }
+
+    @Test(.timeLimit(.minutes(2)))
+    func replaysOfOneStreamHaveLimitedBytesInFlight() async throws {
+        let host = try await TestReplica(directory.file("data"))
+        _ = await host.change(.operation(.put(PutRequest(key: [1], value: Array(repeating: 0, count: 100_000)))))
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
+        let caughtUp = loop.makePromise(of: [Int].self)
+        loop.execute {
+            let proxy = ReplicaProxy(link)
+            let stream = proxy.openWatches(BurstSink(caughtUp))
+            for id: Int64 in 0..<12 {
+                var watch = MVCCWatch(id: id, range: KeyRange([1]))
+                watch.since = 2
+                proxy.add(watch, to: stream)
+            }
+            proxy.requestProgress(of: stream)
+        }
+        let bursts = try await caughtUp.futureResult.get()
+        #expect(bursts.reduce(0, +) == 12 && bursts.allSatisfy { $0 <= 3 })
+        try await host.stop()
+    }
+
     /// Accepts nothing after a large revision, until a moment after it has been asked.
     private final class StallingSink: MVCCWatchSink {
         var resume: () -> Void = {}

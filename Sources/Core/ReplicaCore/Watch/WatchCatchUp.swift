@@ -19,6 +19,11 @@ final class WatchCatchUp: ReplicaComponent {
 
         /// False for a watcher that has left, but is still listed.
         func contains(_ watcher: V3Watcher) -> Bool { watcher.state == .reading(group: number) }
+
+        func add(_ watcher: V3Watcher) {
+            watchers.append(watcher)
+            watcher.state = .reading(group: number)
+        }
     }
 
     private struct Lane {
@@ -31,7 +36,7 @@ final class WatchCatchUp: ReplicaComponent {
     let context: ReplicaContext
     var isClientMemoryExhausted: () -> Bool = { false }
     private let hub: V3WatchHub
-    private var lanes = [Lane](repeating: Lane(), count: largeRevisionLane + 1)
+    private var lanes = [Lane](repeating: Lane(), count: memoryLane + 1)
     private var pins = WatchPins()
     private var lastNumber: UInt64 = 0
     /// `MVCCStore.skipped`.
@@ -41,6 +46,9 @@ final class WatchCatchUp: ReplicaComponent {
 
     /// In this lane a group keeps its turn for a whole revision, so that only one group's pieces are held.
     private static let largeRevisionLane = 6
+    /// The watchers that have events in a large revision wait in this lane while the clients' memory is exhausted. A sink never
+    /// refuses a revision that it holds, so only this pause limits the copies that wait for slow clients.
+    private static let memoryLane = 7
     private static let maxGroupSize = 1024
     /// More would mostly find that the first ones have filled the stream again.
     private static let watchersPerWake = 64
@@ -90,7 +98,7 @@ final class WatchCatchUp: ReplicaComponent {
         pins.releaseUnused(in: stateQueue, isServerBusy: lanes.contains { $0.reading != nil || !$0.waiting.isEmpty }, at: now)
     }
 
-    private func enqueue(_ watcher: V3Watcher) {
+    private func enqueue(_ watcher: V3Watcher, needsMemory: Bool = false) {
         hub.detach(watcher)
         hub.queue.charge(1)
         let stream = watcher.stream
@@ -98,10 +106,9 @@ final class WatchCatchUp: ReplicaComponent {
             watcher.state = .stalled
             return watcher.hasBeenSynced ? stream.stalled.current.append(watcher) : stream.stalled.replays.append(watcher)
         }
-        let lane = lane(from: watcher.next)
+        let lane = needsMemory ? Self.memoryLane : lane(from: watcher.next)
         let group = lanes[lane].forming ?? addGroup(to: lane)
-        group.watchers.append(watcher)
-        watcher.state = .reading(group: group.number)
+        group.add(watcher)
         lanes[lane].forming = group.watchers.count < Self.maxGroupSize ? group : nil
     }
 
@@ -122,9 +129,8 @@ final class WatchCatchUp: ReplicaComponent {
 
     /// Gives a free lane to its next group. Returns false if there is none.
     func startNextGroup() -> Bool {
-        // A sink never refuses a revision that it holds, so only this pause limits the copies that wait for slow clients.
         let free = lanes.indices.first {
-            lanes[$0].reading == nil && !lanes[$0].waiting.isEmpty && !($0 == Self.largeRevisionLane && isClientMemoryExhausted())
+            lanes[$0].reading == nil && !lanes[$0].waiting.isEmpty && !($0 == Self.memoryLane && isClientMemoryExhausted())
         }
         guard let lane = free, !disk.isStopping, let group = lanes[lane].waiting.popFirst() else { return false }
         if lanes[lane].forming === group { lanes[lane].forming = nil }
@@ -173,6 +179,7 @@ final class WatchCatchUp: ReplicaComponent {
         } else {
             lanes[rest == nil ? self.lane(from: next) : Self.largeRevisionLane].waiting.append(group)
         }
+        var paused: Group?
         hub.queue.addSteps(for: group.watchers) { [self] watcher in
             guard group.contains(watcher) else { return }
             hub.touch(watcher.stream)
@@ -190,6 +197,11 @@ final class WatchCatchUp: ReplicaComponent {
             if watcher.next > hub.revisions.current { return hub.markSynced(watcher) }
             // It need not wait for a large revision that it has already seen.
             if rest != nil, watcher.next > next { enqueue(watcher) }
+            guard watcher.heldBytes > 0, isClientMemoryExhausted() else { return }
+            // It keeps its pieces and its position, so that it finishes even if the memory is often exhausted.
+            paused = paused ?? addGroup(to: Self.memoryLane)
+            paused?.cursor = rest
+            paused?.add(watcher)
         }
     }
 
@@ -202,6 +214,8 @@ final class WatchCatchUp: ReplicaComponent {
         if watcher.heldBytes + bytes > maxBytes {
             // As after a compaction, the client reads the current state and watches from there.
             hub.end(watcher, compacted: revision + 1)
+        } else if watcher.heldBytes == 0, isClientMemoryExhausted() {
+            enqueue(watcher, needsMemory: true)
         } else if hub.heldBytes + bytes > maxBytes || watcher.heldBytes == 0 && !watcher.stream.acceptsEvents {
             enqueue(watcher)
         } else {

@@ -17,28 +17,22 @@ final class ReplicaEndpoints {
     private let auth: AuthEndpoint
     private let gateway: JSONGateway
     private let gate: AccessGate
-    private let authorizer: V3Authorizer
-    private let watches = WatchGuard()
-    /// The v2 users' password hashes as last seen, to end the watches of a user whose password changes.
-    private var passwords: [AuthName: AuthName] = [:]
 
     init(replica: any V2Backend, services: V3Services, requests: RequestMetrics) {
         self.replica = replica
         gate = services.context.gate
-        authorizer = services.context.authorizer
+        let authorizer = services.context.authorizer
         machines = MachinesEndpoint(replica: replica)
         let authenticator = gate.authenticator
-        auth = AuthEndpoint(replica: replica, clusterID: clusterID, authenticator: authenticator)
+        auth = AuthEndpoint(services.context, clusterID: clusterID)
         keys = KeysEndpoint(
             replica: replica, metrics: requests, machines: machines, clusterID: clusterID, authenticator: authenticator,
-            watches: watches, policy: authorizer.policy, traffic: services.context.traffic)
+            watches: authorizer.watchGuard, policy: authorizer.policy, traffic: services.context.traffic)
         members = MembersEndpoint(replica: replica, clusterID: clusterID)
         stats = StatsEndpoint(replica: replica)
         backup = BackupEndpoint(replica: replica)
         inspect = InspectEndpoint(services.context)
         gateway = JSONGateway(services)
-        handleAuthChange()
-        replica.onAuthChange = { [weak self] in self?.handleAuthChange() }
     }
 
     /// Runs `body` if the sender of `request` passes `rule`, and responds with an error otherwise.
@@ -69,6 +63,9 @@ final class ReplicaEndpoints {
         on exchange: HTTPExchange
     ) {
         let user = (caller?.v2Identity ?? caller?.identity)?.user
+        var isStillAllowed: () -> Bool {
+            { [gate, rule = route.accessRule(for: request.verb)] in gate.stillAllows(caller, rule) }
+        }
         switch route {
         case .keys(let key):
             keys.respond(to: request, path: key, rawKey: path.dropFirst(KeysEndpoint.prefixBytes), query: query, on: exchange)
@@ -79,32 +76,17 @@ final class ReplicaEndpoints {
         case .statsLeader: stats.respondWithLeaderStats(on: exchange)
         case .statsStore: stats.respondWithStoreStats(on: exchange)
         case .authEnable: auth.handleEnableRequest(request, by: user, on: exchange)
-        case .authUsers: auth.listUsers(on: exchange)
-        case .authRoles: auth.listRoles(on: exchange)
+        case .authUsers: auth.listUsers(on: exchange, if: isStillAllowed)
+        case .authRoles: auth.listRoles(on: exchange, if: isStillAllowed)
         case .authUser(let name): auth.respond(aboutUser: name, request, by: user, on: exchange)
         case .authRole(let name): auth.respond(aboutRole: name, request, by: user, on: exchange)
         case .authInvalid: HTTPResponses.message(exchange, .badRequest, "Invalid path")
         case .v3(let path): gateway.respond(to: request, path: path, on: exchange)
-        case .backup:
-            let rule = route.accessRule(for: request.verb)
-            backup.respond(to: caller?.client ?? request.remoteAddress, on: exchange) { [gate] in gate.stillAllows(caller, rule) }
+        case .backup: backup.respond(to: caller?.client ?? request.remoteAddress, on: exchange, isStillAllowed: isStillAllowed)
         case .inspect(let query, let space): inspect.respond(to: request, query, in: space, on: exchange)
-        case .traffic:
-            let rule = route.accessRule(for: request.verb)
-            inspect.sampleTraffic(request, on: exchange) { [gate] in gate.stillAllows(caller, rule) }
+        case .traffic: inspect.sampleTraffic(request, on: exchange, isStillAllowed: isStillAllowed)
         // `ClientRouter` serves these itself, even before the member is ready.
         case .version, .health, .checks, .metrics, .debugVariables, .localLog: HTTPResponses.notFound(exchange)
         }
-    }
-
-    /// Rechecks open watches and streams after users or roles have changed.
-    private func handleAuthChange() {
-        let access = replica.authStore
-        let current = Dictionary(access.users.map { ($0.name, $0.password) }) { first, _ in first }
-        let changed = Set(passwords.filter { current[$0.key] != $0.value }.keys)
-        passwords = current
-        watches.revokeUnauthorized(access, policy: authorizer.policy, changedUsers: changed)
-        // The v2 switch also closes the v3 keys.
-        authorizer.handleAuthChange()
     }
 }

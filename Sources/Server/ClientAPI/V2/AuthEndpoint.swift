@@ -1,4 +1,5 @@
 import Auth
+import Background
 import HTTPTransport
 import NIOCore
 import ReplicaCore
@@ -9,11 +10,14 @@ final class AuthEndpoint {
     private let replica: any V2Backend
     private let clusterID: ClusterIDField
     private let authenticator: Authenticator
+    private let context: ServiceContext
+    /// A response repeats a role for each of its users, so it can be far larger than the stored users and roles.
+    private var maxBytes: Int { min(context.budget.maxBytes, 1 << 30) }
+    private let lists = (users: SharedResult<ByteBuffer>(), roles: SharedResult<ByteBuffer>())
 
-    init(replica: any V2Backend, clusterID: ClusterIDField, authenticator: Authenticator) {
-        self.replica = replica
-        self.clusterID = clusterID
-        self.authenticator = authenticator
+    init(_ context: ServiceContext, clusterID: ClusterIDField) {
+        (replica, self.clusterID, authenticator) = (context.replica, clusterID, context.gate.authenticator)
+        self.context = context
     }
 
     // MARK: Enabling and disabling
@@ -29,21 +33,16 @@ final class AuthEndpoint {
 
     // MARK: Users
 
-    func listUsers(on exchange: HTTPExchange) {
-        let access = replica.authStore
-        var body = ByteBuffer()
-        body.writeStaticString("{\"users\":")
-        if access.users.isEmpty {
-            body.writeStaticString("null")
-        } else {
-            for (position, user) in access.allUsers.enumerated() {
+    func listUsers(on exchange: HTTPExchange, if isAllowed: @escaping () -> Bool) {
+        respond(with: lists.users, on: exchange, if: isAllowed) { [maxBytes] access in
+            var body = ByteBuffer(string: "{\"users\":")
+            for (position, user) in access.allUsers.enumerated() where body.readableBytes <= maxBytes {
                 body.writeStaticString(position == 0 ? "[" : ",")
-                body.writeUser(user, roles: (user.roles ?? []).compactMap { access.role($0) })
+                body.writeUser(user, roles: (user.roles ?? []).compactMap { access.role($0) }, maxBytes: maxBytes)
             }
-            body.writeStaticString("]")
+            body.writeStaticString(access.users.isEmpty ? "null}\n" : "]}\n")
+            return body
         }
-        body.writeStaticString("}\n")
-        succeed(body, on: exchange)
     }
 
     func respond(aboutUser name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
@@ -59,7 +58,7 @@ final class AuthEndpoint {
                 roles.append(found)
             }
             var body = ByteBuffer()
-            body.writeUser(user, roles: roles)
+            body.writeUser(user, roles: roles, maxBytes: maxBytes)
             body.writeStaticString("\n")
             succeed(body, on: exchange)
         }
@@ -102,14 +101,16 @@ final class AuthEndpoint {
 
     // MARK: Roles
 
-    func listRoles(on exchange: HTTPExchange) {
-        var body = ByteBuffer()
-        for (position, role) in replica.authStore.allRoles.enumerated() {
-            body.writeStaticString(position == 0 ? "{\"roles\":[" : ",")
-            body.writeRole(role)
+    func listRoles(on exchange: HTTPExchange, if isAllowed: @escaping () -> Bool) {
+        respond(with: lists.roles, on: exchange, if: isAllowed) { [maxBytes] access in
+            var body = ByteBuffer()
+            for (position, role) in access.allRoles.enumerated() where body.readableBytes <= maxBytes {
+                body.writeStaticString(position == 0 ? "{\"roles\":[" : ",")
+                body.writeRole(role)
+            }
+            body.writeStaticString("]}\n")
+            return body
         }
-        body.writeStaticString("]}\n")
-        succeed(body, on: exchange)
     }
 
     func respond(aboutRole name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
@@ -145,6 +146,19 @@ final class AuthEndpoint {
 
     // MARK: Responses
 
+    /// Encodes a list on another thread. It may be newer than the request, which is therefore authorized again.
+    private func respond(
+        with list: SharedResult<ByteBuffer>, on exchange: HTTPExchange, if isAllowed: @escaping () -> Bool,
+        encode: @escaping @Sendable (V2AuthStore) -> ByteBuffer
+    ) {
+        list.get(on: replica) { [replica, loop = context.loop] done in
+            BackgroundPool.requests.run(on: loop, { [access = replica.authStore] in encode(access) }) { done($0.get()) }
+        } completion: { [self] body in
+            guard exchange.isOpen else { return }
+            if isAllowed() { succeed(body, on: exchange) } else { HTTPResponses.insufficientCredentials(exchange) }
+        }
+    }
+
     private func change(_ command: V2AuthCommand, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
         let client = Requester(user: user, address: request.remoteAddress, commonName: request.commonName).client
         replica.changeV2Auth(command, client: client) { [self] result in
@@ -173,6 +187,9 @@ final class AuthEndpoint {
     private var clusterLine: [UInt8] { clusterID.line(replica.status.clusterID) }
 
     private func succeed(_ body: ByteBuffer, on exchange: HTTPExchange) {
+        guard body.readableBytes <= maxBytes else {
+            return reject(.internalServerError, "auth: the response is too large; request single roles", on: exchange)
+        }
         HTTPResponses.json(exchange, .ok, body, clusterID: clusterLine)
     }
 
@@ -217,10 +234,11 @@ final class AuthEndpoint {
 }
 
 extension ByteBuffer {
-    fileprivate mutating func writeUser(_ user: User, roles: [Role]) {
+    /// Omits further roles once the buffer exceeds `maxBytes`.
+    fileprivate mutating func writeUser(_ user: User, roles: [Role], maxBytes: Int) {
         writeStaticString("{\"user\":")
         writeJSONString(user.name)
-        for (position, role) in roles.enumerated() {
+        for (position, role) in roles.enumerated() where readableBytes <= maxBytes {
             writeStaticString(position == 0 ? ",\"roles\":[" : ",")
             writeRole(role)
         }

@@ -116,7 +116,7 @@ final class KeysEndpoint {
             // A watch opened while authentication is off needs guest permission once it is turned on.
             WatchResponder(
                 exchange, replica: replica, isStream: isStream, waitIndex: since, clusterID: clusterID, guardedBy: watches,
-                permission ?? WatchPermission(user: nil, key: path.bytes, recursive: recursive)
+                permission ?? WatchPermission(user: nil, key: path.bytes, recursive: recursive), policy: policy
             ).start(path, recursive: recursive)
         case .change(let command, let onlyAction):
             let timing = metrics.begin(

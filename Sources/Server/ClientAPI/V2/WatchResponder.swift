@@ -1,3 +1,4 @@
+import Auth
 import HTTPTransport
 import NIOCore
 import ReplicaCore
@@ -8,7 +9,7 @@ import V2Store
 ///
 /// An event is encoded once for all its watchers, including the chunk framing. The transport bounds the data that a slow client
 /// leaves unread, and closes the connection beyond that.
-final class WatchResponder: WatchSink {
+final class WatchResponder: WatchSink, GuardedCall {
     private let exchange: HTTPExchange
     private let replica: any V2Backend
     private let isStream: Bool
@@ -16,12 +17,16 @@ final class WatchResponder: WatchSink {
     private let clusterID: ClusterIDField
     private let watches: WatchGuard
     private let permission: WatchPermission
+    private let policy: AccessPolicy
+    /// The hash of the password with which the watch was opened.
+    private let password: AuthName?
+    private var isUnchecked = false
     private var token: WatchToken?
     private var isStarted = false
 
     init(
         _ exchange: HTTPExchange, replica: any V2Backend, isStream: Bool, waitIndex: UInt64,
-        clusterID: ClusterIDField, guardedBy watches: WatchGuard, _ permission: WatchPermission
+        clusterID: ClusterIDField, guardedBy watches: WatchGuard, _ permission: WatchPermission, policy: AccessPolicy
     ) {
         self.exchange = exchange
         self.replica = replica
@@ -30,24 +35,44 @@ final class WatchResponder: WatchSink {
         self.clusterID = clusterID
         self.watches = watches
         self.permission = permission
+        self.policy = policy
+        password = permission.user.flatMap { replica.authStore.user($0)?.password }
     }
 
     func start(_ path: TreePath, recursive: Bool) {
         exchange.onClose { [self] in cancel() }
-        watches.add(self, permission)
+        watches.add(self)
         let token = replica.watch(path, recursive: recursive, isStream: isStream, since: waitIndex, sink: self)
         if exchange.isOpen { self.token = token }
     }
 
     private func cancel() {
-        watches.remove(self)
+        leaveGuard()
         if let token { replica.cancel(token) }
     }
 
-    /// Ends the watch because its permission was revoked.
-    func revoke() {
+    private func leaveGuard() {
+        isUnchecked = false
+        watches.remove(self)
+    }
+
+    func permissionsChanged() { isUnchecked = true }
+
+    func recheckNext() -> Bool {
+        _ = endIfRevoked()
+        return false
+    }
+
+    /// Returns true if it has ended the watch, whose user has lost the permission or has a new password.
+    private func endIfRevoked() -> Bool {
+        guard isUnchecked else { return false }
+        isUnchecked = false
+        let access = replica.authStore
+        let isSameUser = !access.isEnabled || permission.user.flatMap(access.user)?.password == password
+        if isSameUser, permission.isGranted(in: access, policy: policy) { return false }
         cancel()
         if isStarted { exchange.endStream() } else { reject(.unauthorized) }
+        return true
     }
 
     func started(index: UInt64) {
@@ -62,9 +87,10 @@ final class WatchResponder: WatchSink {
     }
 
     func push(_ event: SharedEvent, twice: Bool) {
+        if endIfRevoked() { return }
         let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
         guard isStream else {
-            watches.remove(self)
+            leaveGuard()
             exchange.push(chunk)
             return exchange.endStream()
         }
@@ -74,13 +100,10 @@ final class WatchResponder: WatchSink {
     func flushEvents() { exchange.flush() }
 
     /// As with etcd, a client may receive the headers and no event.
-    func ended() {
-        watches.remove(self)
-        if isStarted { exchange.endStream() } else { reject(V2Error(.stopped)) }
-    }
+    func ended() { unavailable(.stopped) }
 
     func unavailable(_ reason: Unavailable) {
-        watches.remove(self)
+        leaveGuard()
         if isStarted { exchange.endStream() } else { reject(V2Error(reason)) }
     }
 
@@ -94,7 +117,7 @@ final class WatchResponder: WatchSink {
     }
 
     private func reject(_ error: V2Error) {
-        watches.remove(self)
+        leaveGuard()
         var body = ByteBuffer()
         error.write(into: &body)
         exchange.respond(error, body: body, clusterID.line(replica.status.clusterID))

@@ -7,8 +7,6 @@ package protocol AuthBackend: AnyObject {
     var v3AuthStore: V3AuthStore { get }
     /// A fast path for `v3AuthStore.isEnabled`, which every request checks.
     var isV3AuthEnabled: Bool { get }
-    /// Called on the event loop after `v3AuthStore` has changed. There is only one observer.
-    var onV3AuthChange: (() -> Void)? { get set }
 
     /// Changes users or roles, and completes when the change is applied on this member.
     ///

@@ -31,7 +31,7 @@ package protocol KVBackend: AnyObject {
     func withdraw(_ token: RequestToken)
 
     /// The leases as applied on this member, ordered by expiry time on the leader and by ID elsewhere.
-    func listLeases(completion: @escaping ([Int64]) -> Void)
+    func listLeases(completion: @escaping (@escaping LeaseList) -> Void)
     /// Renews a lease. Any member may be called; the result comes from a confirmed leader, and is nil if the lease does not
     /// exist.
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)

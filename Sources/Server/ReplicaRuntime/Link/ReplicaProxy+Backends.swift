@@ -160,8 +160,8 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     // MARK: Leases, users and the cluster
 
-    package func listLeases(completion: @escaping ([Int64]) -> Void) {
-        ask({ (list: LeaseList) in completion(list()) }) { end, done in done(end.replica.leases.list) }
+    package func listLeases(completion: @escaping (@escaping LeaseList) -> Void) {
+        ask(completion) { end, done in done(end.replica.leases.list) }
     }
 
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {

@@ -9,7 +9,6 @@ import ReplicaCore
 /// view, which changes only in `withLatestView`, and so never in the middle of a handler.
 package final class ReplicaProxy {
     package var onAuthChange: (() -> Void)?
-    package var onV3AuthChange: (() -> Void)?
 
     let link: ReplicaLink
     let watches = ProxiedWatches()
@@ -52,7 +51,7 @@ package final class ReplicaProxy {
         link.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in proxy.value.withLatestView {} }
     }
 
-    /// Adopts the latest view, ends the watches that have lost their permission in it, and runs `body`.
+    /// Adopts the latest view, reports a change of permissions, and runs `body`.
     ///
     /// Bytes from a client's socket must be handled this way, after they were read. A request then sees everything that any loop
     /// had acknowledged when it was sent.
@@ -68,9 +67,7 @@ package final class ReplicaProxy {
     private func adopt(_ new: ReplicaView) {
         let old = view
         view = new
-        guard new.authVersion != old.authVersion else { return }
-        if new.authStore.v3 != old.authStore.v3 { onV3AuthChange?() }
-        onAuthChange?()
+        if new.authVersion != old.authVersion { onAuthChange?() }
     }
 
     package func scheduleBulkWork(_ body: @escaping () -> Void) {

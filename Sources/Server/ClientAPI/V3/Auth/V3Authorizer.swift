@@ -18,7 +18,7 @@ final class V3Authorizer {
     let passwords: CredentialCache
     /// Nil for simple tokens, which are random and replicated to all members through the log.
     private let jwt: JWTWorker?
-    let watchCalls: WatchCalls
+    let watchGuard: WatchGuard
 
     init(
         _ backend: any AuthBackend & V2Backend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTWorker?,
@@ -28,10 +28,10 @@ final class V3Authorizer {
         self.backend = backend
         self.kv = kv
         self.jwt = jwt
-        watchCalls = WatchCalls(backend)
+        watchGuard = WatchGuard(backend)
         // A user with an empty password hash matches no password.
         passwords = CredentialCache(hasher) { [backend] user in backend.v3AuthStore.user(user)?.password }
-        backend.onV3AuthChange = { [weak self] in self?.handleAuthChange() }
+        backend.onAuthChange = { [weak watchGuard] in watchGuard?.recheckPermissions() }
     }
 
     // MARK: Authorization
@@ -208,8 +208,6 @@ final class V3Authorizer {
             }
         }
     }
-
-    func handleAuthChange() { watchCalls.recheckPermissions() }
 }
 
 /// A simple token, `random.index` as in etcd. The random part is the secret; a member that has applied the log up to `index`

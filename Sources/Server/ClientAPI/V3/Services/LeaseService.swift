@@ -1,4 +1,5 @@
 import Auth
+import Background
 import DequeModule
 import EtcdProto
 import MVCC
@@ -106,14 +107,19 @@ final class LeaseService {
     }
 
     private func makeListing(completion: @escaping (Listing) -> Void) {
-        context.kv.listLeases { [context] leases in
-            var buffer = ByteBuffer(header: context.header)
-            for lease in leases {
-                buffer.writeMessageHead(2, bytes: ProtobufSize.field(lease))
-                buffer.writeField(1, lease)
-            }
-            completion((leases, buffer))
+        context.kv.listLeases { [context] list in
+            let start = ByteBuffer(header: context.header)
+            BackgroundPool.requests.run(on: context.loop, { Self.encode(list(), after: start) }) { completion($0.get()) }
         }
+    }
+
+    private static func encode(_ leases: [Int64], after header: ByteBuffer) -> Listing {
+        var buffer = header
+        for lease in leases {
+            buffer.writeMessageHead(2, bytes: ProtobufSize.field(lease))
+            buffer.writeField(1, lease)
+        }
+        return (leases, buffer)
     }
 }
 

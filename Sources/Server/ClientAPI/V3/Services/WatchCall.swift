@@ -6,7 +6,7 @@ import ReplicaRuntime
 
 /// `etcdserverpb.Watch`: one stream with any number of watches. The replica delivers everything in order, and this type encodes
 /// it.
-final class WatchCall: RequestStream {
+final class WatchCall: RequestStream, GuardedCall {
     private struct Watch {
         /// The watch ID that the client sees.
         let id: Int64
@@ -82,7 +82,7 @@ final class WatchCall: RequestStream {
         do throws(V3Error) {
             if stream == nil {
                 stream = context.kv.openWatches(self)
-                context.authorizer.watchCalls.add(self)
+                context.authorizer.watchGuard.add(self)
             }
             // As with any `oneof`, the last field wins.
             var chosen: (field: UInt64, message: ByteBuffer)?
@@ -217,17 +217,15 @@ final class WatchCall: RequestStream {
         if hasEnded { return }
         hasEnded = true
         if let stream { context.kv.close(stream) }
-        context.authorizer.watchCalls.remove(self)
+        context.authorizer.watchGuard.remove(self)
         stream = nil
         (watches, numbers, held) = ([:], [:], [:])
     }
 
     // MARK: Permissions
 
-    /// Until `recheckNext` has covered all watches, each is checked before anything is sent to it.
     func permissionsChanged() { unchecked = nil }
 
-    /// Returns false if no watch is left to check.
     func recheckNext() -> Bool {
         if unchecked == nil { unchecked = Array(watches.keys) }
         guard let number = unchecked?.last else { return false }
