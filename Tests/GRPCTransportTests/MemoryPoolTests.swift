@@ -25,8 +25,8 @@ final class FakeConnection: MemoryOwner {
 @Suite("One memory budget for several loops")
 struct MemoryPoolTests {
     /// Two budgets of one pool, whose share for responses is 250 bytes. They have the same loop, which the pool does not know.
-    private func withBudgets(_ body: (MemoryBudget, MemoryBudget, EmbeddedEventLoop) -> Void) {
-        let (pool, loop) = (MemoryPool(maxBytes: 1000), EmbeddedEventLoop())
+    private func withBudgets(maxBytes: Int = 1000, _ body: (MemoryBudget, MemoryBudget, EmbeddedEventLoop) -> Void) {
+        let (pool, loop) = (MemoryPool(maxBytes: maxBytes), EmbeddedEventLoop())
         body(MemoryBudget(pool: pool, loop: loop), MemoryBudget(pool: pool, loop: loop), loop)
         loop.advanceTime(by: .seconds(2))
     }
@@ -98,13 +98,45 @@ struct MemoryPoolTests {
     }
 
     @Test func anonymousConnectionsAreEvictedBeforeLargerOneOfUser() {
-        withBudgets { first, second, loop in
+        withBudgets(maxBytes: 1000 << 20) { first, second, loop in
             first.expectsCredentials = { true }
-            let user = FakeConnection(first, state: 700)
+            let user = FakeConnection(first, state: 700 << 20)
             user.account.markAuthenticated()
-            let strangers = (0..<40).map { FakeConnection($0 < 20 ? first : second, state: 25) }
+            let strangers = (0..<40).map { FakeConnection($0 < 20 ? first : second, state: 25 << 20) }
             loop.run()
             #expect(!user.isEvicted && strangers.filter(\.isEvicted).count == 35)
+        }
+    }
+
+    @Test(arguments: [(200, 0), (300, 44)])
+    func connectionsThatOnlyLogInMayHoldHalfOfTheBudget(count: Int, evicted: Int) {
+        withBudgets(maxBytes: 1 << 20) { first, second, loop in
+            first.expectsCredentials = { true }
+            let user = FakeConnection(first, buffered: 600_000)
+            user.account.markAuthenticated()
+            let fleet = (0..<count).map { FakeConnection($0 % 2 == 0 ? first : second, state: 2048) }
+            let stranger = FakeConnection(first, state: 200_000)
+            loop.run()
+            #expect(!user.isEvicted && stranger.isEvicted && fleet.count(where: \.isEvicted) == evicted)
+        }
+    }
+
+    @Test(arguments: [(1000, 3), (100_000, 0)])
+    func slowReadersOfManyHostsKeepHalfOfTheShareWhileOthersWait(bytesPerSecond: Int, ended: Int) {
+        withBudgets(maxBytes: 24 << 20) { budget, _, _ in
+            let all = (0..<7).map { MemoryReservation(in: budget, for: .response, address: Array("\($0):1".utf8)) }
+            func countTooSlow() -> Int {
+                all.count { reservation in
+                    (0..<60).contains { _ in
+                        reservation.pace.transferredBytes += bytesPerSecond
+                        return reservation.isTooSlow(isWaitingForClient: true)
+                    }
+                }
+            }
+            for reservation in all.dropLast() { _ = reservation.grow(to: 1 << 20) {} }
+            #expect(countTooSlow() == 0)
+            _ = all[6].grow(to: 1 << 20) {}
+            #expect(countTooSlow() == ended)
         }
     }
 

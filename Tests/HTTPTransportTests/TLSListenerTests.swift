@@ -145,6 +145,21 @@ struct TLSListenerTests {
         }
     }
 
+    @Test func largeChainWaitsForOtherLargeHandshakes() async throws {
+        var limits = HTTPServerLimits()
+        limits.handshakeTimeoutSeconds = 4
+        try files.authority.issue("large", hosts: [String(repeating: "a.", count: 10_000) + "test"]).write(
+            to: files.path, as: "large")
+        let policy = try files.policy("large")
+        let server = try TestServer(.encrypted(files.policy("server", requiresCertificate: true)), limits)
+        let stalled = try (0..<70).map { _ in try server.client() }
+        // A whole record with most of a large ClientHello.
+        for client in stalled { client.send([22, 3, 1, 0x38, 4, 1, 0, 0x39, 0] + [UInt8](repeating: 0, count: 0x3800)) }
+        #expect(try server.eventually { listener, _ in listener.connectionCount == 70 })
+        #expect(try await get(server, policy).status == 200)
+        #expect(stalled.contains { $0.isReadable }, "its turn came when another timed out")
+    }
+
     @Test func stalledHandshakeGivesWayToAWaitingOne() throws {
         var limits = HTTPServerLimits()
         (limits.maxHandshakes, limits.handshakeTimeoutSeconds) = (2, 1_000_000)

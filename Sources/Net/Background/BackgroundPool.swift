@@ -46,8 +46,6 @@ package final class BackgroundPool: TaskExecutor, @unchecked Sendable {
     /// Call it when the process starts, while threads can be had.
     package static func startSpareThread() { _ = spare }
 
-    package var waitingCount: Int { changed.withLock { waiting.count } }
-
     /// - Parameters:
     ///   - address: The client's `host:port`; empty for the member itself.
     ///   - interrupt: Called if the pool is stopped while the job runs.

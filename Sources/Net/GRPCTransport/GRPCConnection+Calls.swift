@@ -103,6 +103,7 @@ extension GRPCConnection {
         // Sending does not make up for not reading.
         if sendableCalls.isEmpty { account.recordTransfer(content.readableBytes) }
         if call.unsentBytes == 0 { call.pace.transferredBytes += content.readableBytes }
+        if call.unsentBytes == 0 { call.reservation?.pace.transferredBytes += content.readableBytes }
         if call.receivedBytes > GRPCLimits.streamWindow { return reset(call, .flowControl) }
         let isEndOfStream = header.has(FrameFlag.endStream)
         // Set before the responder receives the last message, because it may finish the call at once.

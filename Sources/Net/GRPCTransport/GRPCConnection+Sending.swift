@@ -128,6 +128,7 @@ extension GRPCConnection {
         call.sendWindow -= count
         call.unsentBytes -= count
         call.pace.transferredBytes += count
+        call.reservation?.pace.transferredBytes += count
         account.recordTransfer(count)
         write { call.queue.move(count, to: &$0) }
         updateCharge(of: call)

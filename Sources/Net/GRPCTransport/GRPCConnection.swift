@@ -201,9 +201,11 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
         for call in holders {
             // A call that waits for its turn on the socket is not to blame.
             let isBlocking = !call.isQueuedForSending && call.reservation?.delaysOthers == true
-            guard call.pace.isStalled(isWaitingForClient: isBlocking) else { continue }
+            let isTransferring = call.unsentBytes > 0 || call.isAwaitingRestOfMessage
+            let isStalled = call.pace.isStalled(isWaitingForClient: isBlocking)
+            guard isStalled || call.reservation?.isTooSlow(isWaitingForClient: isTransferring) == true else { continue }
             call.reservation = nil
-            if call.unsentBytes > 0 || call.isAwaitingRestOfMessage { abort(call, 8, Self.exhaustedMessage) }
+            if isTransferring { abort(call, 8, Self.exhaustedMessage) }
         }
     }
 

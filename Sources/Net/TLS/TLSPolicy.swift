@@ -32,6 +32,7 @@ package final class TLSPolicy: Sendable {
     private let state: Mutex<State>
     /// One for each policy, so that a flood of handshakes on the client port does not delay the peer port.
     private let verifications = BackgroundPool(name: "tls-verify", maxThreads: 1)
+    private let largeHandshakes = FairSemaphore(limit: 64, reserve: 16)
 
     /// Loads and validates the files.
     ///
@@ -69,7 +70,7 @@ package final class TLSPolicy: Sendable {
             throw TLSError("no server certificate is configured")
         }
         let verification = HandshakeVerification(
-            contexts.verifier, for: .client, on: verifications, nameRejection: nameRejection(of:))
+            contexts.verifier, for: .client, on: verifications, permits: largeHandshakes, nameRejection: nameRejection(of:))
         let handler = NIOSSLServerHandler(context: context, customVerificationCallback: verification.verify)
         try pipeline.addHandlers([handler, verification], position: .before(next))
         return handler
@@ -103,7 +104,7 @@ package final class TLSPolicy: Sendable {
             return handler
         }
         let verification = HandshakeVerification(
-            verifier, for: .server(host: host), on: verifications, nameRejection: nameRejection(of:))
+            verifier, for: .server(host: host), on: verifications, permits: largeHandshakes, nameRejection: nameRejection(of:))
         let handler = try NIOSSLClientHandler(
             context: context, serverHostname: name, customVerificationCallback: verification.verify)
         try pipeline.addHandlers([handler, verification])

@@ -32,7 +32,8 @@ package enum ConnectionProfile: Sendable {
     /// SQLite evicts clean pages first. Once dirty pages fill the cache, each lookup reads its whole path from the root again: 9 reads
     /// for a random update instead of 4.
     package static func stateCachePragma(dirtyBytes: Int) -> String {
-        "PRAGMA cache_size=-\(min(max(dirtyBytes / 1024 / 8 * 9 + 1000, 18000), 48000)); " + spillPragma(pages: 6144)
+        let kibibytes = min(max(dirtyBytes / 1024 / 8 * 9 + 1000, CacheScale.scale(18000)), CacheScale.scale(48000))
+        return "PRAGMA cache_size=-\(kibibytes); " + spillPragma(pages: CacheScale.scale(6144))
     }
 
     /// The cache of `stateWriter` for a large deletion, which fits in no cache and changes its pages in order.
@@ -78,13 +79,15 @@ package enum ConnectionProfile: Sendable {
             return common + [
                 "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=TRUNCATE", "PRAGMA synchronous=FULL", "PRAGMA cache_size=-500",
             ]
-        case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-5000"]
+        case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-\(CacheScale.scale(5000))"]
         // Each commit of the writer empties the cache, so it serves little more than the upper levels of the B-trees.
-        case .pooledReader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-2000"]
+        case .pooledReader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-\(CacheScale.scale(2000))"]
         case .copier: return common
         case .immutable: return common + ["PRAGMA query_only=ON"]
         case .scratch:
-            return common + ["PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA cache_size=-16000"]
+            return common + [
+                "PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA cache_size=-\(CacheScale.scale(16000))",
+            ]
         case .overlay:
             // SECURE_DELETE would write every page of a dropped table.
             return common + ["PRAGMA journal_mode=MEMORY", "PRAGMA secure_delete=OFF"]
@@ -92,7 +95,7 @@ package enum ConnectionProfile: Sendable {
             // The exclusive lock keeps the cache valid between transactions.
             return common + [
                 "PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA secure_delete=OFF", "PRAGMA locking_mode=EXCLUSIVE",
-                "PRAGMA cache_size=-128000",
+                "PRAGMA cache_size=-\(CacheScale.scale(128_000))",
             ]
         }
     }

@@ -4,6 +4,18 @@ import Testing
 
 @Suite("Memory use caused by clients", .blocking)
 struct ClientMemoryTests {
+    @Test(arguments: [16, 512])
+    func writeBuffersFollowTheBudget(mebibytes: Int) throws {
+        let testDir = try TestDirectory()
+        let server = try Server(
+            testDir("data"), flags: ["--memory-budget", "\(mebibytes << 20)"],
+            environment: ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
+        defer { server.kill() }
+        let (client, value) = (V3JSONClient(port: server.port), String(repeating: "x", count: 500_000))
+        let buffered = try (0..<16).prefix { try client.put("\($0)", value) != nil }.count
+        #expect(mebibytes == 16 ? (2..<16).contains(buffered) : buffered == 16)
+    }
+
     @Test(arguments: [false, true])
     func transactionWithHugeResponseIsRejected(writes: Bool) throws {
         let testDir = try TestDirectory()

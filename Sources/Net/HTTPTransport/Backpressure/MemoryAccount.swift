@@ -16,8 +16,8 @@ package struct ClientPace {
     package init() {}
 
     /// Called once a second. The kernel reports a slow reader's progress in large steps, so the limit cannot be much shorter.
-    package mutating func isStalled(isWaitingForClient: Bool) -> Bool {
-        if isWaitingForClient, transferredBytes < 32 << 10 { seconds += 1 } else { self = ClientPace() }
+    package mutating func isStalled(isWaitingForClient: Bool, minBytes: Int = 32 << 10) -> Bool {
+        if isWaitingForClient, transferredBytes < minBytes { seconds += 1 } else { self = ClientPace() }
         return seconds >= 10
     }
 }
@@ -70,16 +70,19 @@ package final class MemoryAccount {
 
     func add(buffered: Int = 0, state: Int = 0, shared: Int = 0) {
         if buffered | state | shared == 0 || isClosed { return }
+        let (anonymous, excess) = (anonymousBytes, excessBytes)
         (bufferedBytes, stateBytes, sharedBytes) = (bufferedBytes + buffered, stateBytes + state, sharedBytes + shared)
         group?.backlogBytes += buffered + shared
-        budget.charge(buffered: buffered, state: state, anonymous: isAuthenticated ? 0 : buffered + state + shared)
+        budget.charge(buffered: buffered, state: state, anonymous: anonymousBytes - anonymous, excess: excessBytes - excess)
     }
 
     var anonymousBytes: Int { isAuthenticated ? 0 : bufferedBytes + stateBytes + sharedBytes }
+    /// The bytes that an anonymous connection holds beyond the needs of a login.
+    var excessBytes: Int { max(0, anonymousBytes - (16 << 10)) }
 
     package func markAuthenticated() {
         if isAuthenticated { return }
-        budget.charge(anonymous: -anonymousBytes)
+        budget.charge(anonymous: -anonymousBytes, excess: -excessBytes)
         isAuthenticated = true
         group?.carrier?.markAuthenticated()
     }

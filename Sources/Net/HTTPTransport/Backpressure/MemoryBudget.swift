@@ -52,10 +52,11 @@ package final class MemoryBudget {
 
     // MARK: Charges
 
-    func charge(buffered: Int = 0, state: Int = 0, anonymous: Int = 0) {
+    func charge(buffered: Int = 0, state: Int = 0, anonymous: Int = 0, excess: Int = 0) {
         usage.usedBytes += buffered + state
         usage.stateBytes += state
         usage.anonymousBytes += anonymous
+        usage.excessBytes += excess
         // Charges change with every request, and a report takes a lock.
         let unreportedBytes = max(abs(usage.usedBytes - reported.usedBytes), abs(usage.anonymousBytes - reported.anonymousBytes))
         guard unreportedBytes > maxBytes / 2048 else { return }
@@ -121,7 +122,8 @@ package final class MemoryBudget {
         guard pool.expectsCredentials.load(ordering: .relaxed) else {
             return evictLargest(by: \.stateBytes, total: \.stateBytes, above: maxBytes / 4 * 3)
         }
-        evictLargest(by: \.anonymousBytes, total: \.anonymousBytes, above: maxBytes / 8)
+        evictLargest(by: \.excessBytes, total: \.excessBytes, above: maxBytes / 8)
+        evictLargest(by: \.anonymousBytes, total: \.anonymousBytes, above: maxBytes / 2)
         evictLargest(by: \.stateBytes, total: { $0.stateBytes - $0.anonymousBytes }, above: maxBytes / 4 * 3)
     }
 

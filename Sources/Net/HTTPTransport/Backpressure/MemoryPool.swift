@@ -10,6 +10,8 @@ package final class MemoryPool: Sendable {
         var stateBytes = 0
         /// Everything that connections without credentials hold.
         var anonymousBytes = 0
+        /// The part of it that they do not need to log in.
+        var excessBytes = 0
     }
 
     /// A request to enlarge a reservation to `bytes`.
@@ -33,6 +35,8 @@ package final class MemoryPool: Sendable {
         var tickets: [ObjectIdentifier: UInt64] = [:]
         /// The one reservation that may exceed the share. Otherwise those that grow could wait for each other forever.
         var overdrawing: ObjectIdentifier?
+        /// The granted reservations whose clients may take any time, with their sizes. No claim waits for these alone.
+        var slow: [ObjectIdentifier: Int] = [:]
 
         /// Returns the claims that are granted now.
         ///
@@ -51,7 +55,7 @@ package final class MemoryPool: Sendable {
                 admitted.append(claim)
             }
             while let claim = growing.first ?? waiting.first {
-                if grantedBytes + addedBytes(claim) > maxBytes, overdrawing != claim.id {
+                if grantedBytes + addedBytes(claim) > maxBytes, overdrawing != claim.id, granted.count > slow.count {
                     guard !growing.isEmpty, overdrawing == nil else { break }
                     overdrawing = claim.id
                 }
@@ -99,7 +103,7 @@ package final class MemoryPool: Sendable {
 
     /// Returns true if the claim is granted at once; `onGrant` is then not called.
     func submit(_ claim: Claim, for purpose: MemoryReservation.Purpose) -> Bool {
-        update(purpose, for: claim.id, of: ClientQueue<Claim>.host(of: claim.address)) { share in
+        update(purpose, for: claim.id, of: ClientQueue<Claim>.host(of: claim.address)) { share, _ in
             if share.granted[claim.id] == nil {
                 share.tickets[claim.id] = share.waiting.append(claim, from: claim.address)
             } else {
@@ -111,23 +115,35 @@ package final class MemoryPool: Sendable {
     /// Frees a reservation's memory and withdraws its claim.
     func release(_ id: ObjectIdentifier, for purpose: MemoryReservation.Purpose, from address: [UInt8]) {
         let host = ClientQueue<Claim>.host(of: address)
-        _ = update(purpose, for: id, of: host) { share in
+        _ = update(purpose, for: id, of: host) { share, _ in
             if share.granted[id] != nil { share.holders[host] = share.holders[host].flatMap { $0 > 1 ? $0 - 1 : nil } }
             if let ticket = share.tickets.removeValue(forKey: id) { _ = share.waiting.remove(ticket) }
             share.growing.removeAll { $0.id == id }
             share.grantedBytes -= share.granted.removeValue(forKey: id) ?? 0
+            share.slow[id] = nil
             if share.overdrawing == id { share.overdrawing = nil }
         }
+    }
+
+    /// Returns whether a slow client may keep its reservation. The first one always may, and further ones up to half of the share.
+    func admitSlow(_ id: ObjectIdentifier, for purpose: MemoryReservation.Purpose, from address: [UInt8]) -> Bool {
+        _ = update(purpose, for: id, of: ClientQueue<Claim>.host(of: address)) { share, maxBytes in
+            guard share.slow[id] == nil, let bytes = share.granted[id] else { return }
+            guard share.slow.isEmpty || share.slow.values.reduce(bytes, +) <= maxBytes / 2 else { return }
+            share.slow[id] = bytes
+            if share.overdrawing == id { share.overdrawing = nil }
+        }
+        return shares.withLockedValue { $0[purpose.rawValue].slow[id] != nil }
     }
 
     /// Changes a share and grants what fits then. Returns whether that includes the claim of `id`.
     private func update(
         _ purpose: MemoryReservation.Purpose, for id: ObjectIdentifier, of host: ClientQueue<Claim>.Host,
-        _ change: (inout Share) -> Void
+        _ change: (inout Share, _ maxBytes: Int) -> Void
     ) -> Bool {
         let freeBytes = max(maxBytes / 4, usages.reduce(maxBytes) { $0 - $1.stateBytes })
         let admitted = shares.withLockedValue { all in
-            change(&all[purpose.rawValue])
+            change(&all[purpose.rawValue], purpose.share(of: freeBytes))
             return all[purpose.rawValue].admit(maxBytes: purpose.share(of: freeBytes), for: host)
         }
         for claim in admitted where claim.id != id { claim.onGrant() }

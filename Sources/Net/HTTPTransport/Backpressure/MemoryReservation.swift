@@ -32,6 +32,7 @@ package final class MemoryReservation {
         }
     }
 
+    package var pace = ClientPace()
     private let budget: MemoryBudget
     private let purpose: Purpose
     private let address: [UInt8]
@@ -47,6 +48,13 @@ package final class MemoryReservation {
 
     package var isWaiting: Bool { resume != nil }
     package var delaysOthers: Bool { !isWaiting && budget.pool.hasWaiters(for: purpose) }
+
+    /// Whether the transfer must end: others wait, it would take over two minutes, and slow clients hold all that they may.
+    /// Called once a second.
+    package func isTooSlow(isWaitingForClient: Bool) -> Bool {
+        pace.isStalled(isWaitingForClient: isWaitingForClient && delaysOthers, minBytes: bytes / 12)
+            && !budget.pool.admitSlow(ObjectIdentifier(self), for: purpose, from: address)
+    }
 
     /// Enlarges the reservation, which must not be waiting.
     ///

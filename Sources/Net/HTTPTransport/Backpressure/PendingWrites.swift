@@ -21,7 +21,7 @@ struct PendingWrites {
     private let account: MemoryAccount
     private var writes: [Write] = []
     private var writtenBytes = 0
-    private var sentBytes = 0
+    private(set) var sentBytes = 0
     private var unsharedBytes = 0
 
     /// Bounds the list for a connection whose writes all succeed at once.

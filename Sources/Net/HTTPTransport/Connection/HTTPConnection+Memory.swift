@@ -26,8 +26,9 @@ extension HTTPConnection: MemoryOwner {
     /// - Parameter exactly: Also counts unsent bytes below the channel's high watermark, which are expensive to query.
     func updateMemoryCharge(exactly: Bool = false) {
         if !pendingWrites.isEmpty || pendingWrites.unsentBytes > 0, exactly || pendingWrites.needsUpdate || !isWritable {
-            let unsent = currentUnsentBytes
+            let (unsent, sent) = (currentUnsentBytes, pendingWrites.sentBytes)
             pendingWrites.update(unsent: unsent, second: listener.second)
+            responseReservation?.pace.transferredBytes += pendingWrites.sentBytes - sent
         }
         if pendingWrites.isEmpty, !isResponding { responseReservation = nil }
         var bytes = pendingWrites.allocatedBytes + requestBytes.head + responderCharge.buffered + body.allocatedBytes
@@ -99,9 +100,9 @@ extension HTTPConnection: MemoryOwner {
         if !isGranted { deadline = Int.max }
     }
 
-    /// If other requests are queued, revokes the reservation of a body that arrives too slowly or of a request that waits for a
-    /// lock.
-    func revokeBodyReservationIfSlow() {
+    /// If other requests are queued, revokes the reservation of a transfer that is too slow or of a request that waits for a lock.
+    func revokeSlowReservations() {
+        if responseReservation?.isTooSlow(isWaitingForClient: pendingWrites.unsentBytes > 0) == true { return closeImmediately() }
         guard let (reservation, since) = bodyReservation, reservation.delaysOthers else { return }
         let silentSeconds = listener.second - max(since, lastReceived)
         let isSilent = isReceivingBody && silentSeconds > HTTPServerLimits.largeBodyIdleTimeoutSeconds

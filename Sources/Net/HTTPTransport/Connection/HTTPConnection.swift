@@ -296,7 +296,7 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     /// Called once a second.
     func checkDeadline() {
         updateMemoryCharge(exactly: true)
-        revokeBodyReservationIfSlow()
+        revokeSlowReservations()
         let hasUnsent = pendingWrites.unsentBytes > 0
         if hasUnsent, listener.second - pendingWrites.lastProgress > listener.limits.writeTimeoutSeconds { return close() }
         // Between requests and before closing, the deadline applies only once the socket has accepted all output.

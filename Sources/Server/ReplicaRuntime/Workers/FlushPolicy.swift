@@ -24,10 +24,10 @@ struct FlushPolicy {
     static let maxAgeMilliseconds = 1500
     private static let smallBufferChanges = 1024
     private static let maxChanges = 49152
-    private static let maxBytes = Failpoint.limit("ETCLITE_WRITE_BUFFER_BYTES", otherwise: 16 << 20)
+    private static let maxBytes = Failpoint.limit("ETCLITE_WRITE_BUFFER_BYTES", otherwise: CacheScale.scale(16 << 20))
     /// Bounds the duration of a flush, its page cache and its part of the WAL. A lower limit shortens the wait for a flush, but fewer
     /// changes share a page.
-    private static let maxDirtyBytes = 32 << 20
+    private static let maxDirtyBytes = CacheScale.scale(32 << 20)
 
     /// In a smaller flush, the pages that every transaction writes would distort the measurement.
     private static let minMeasuredChanges = 128

@@ -307,6 +307,7 @@ final class ServerLifecycle: @unchecked Sendable {
             try EtcdMarker.create(in: directory.member)
         }
         configuration.configure(&settings)
+        CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
             try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in

@@ -1,4 +1,7 @@
+import SQLite
 import V2Store
+
+package typealias CacheScale = SQLite.CacheScale
 
 /// One generation of a `BufferCache`: a map that is dropped as a whole.
 protocol CacheGeneration {
@@ -37,9 +40,9 @@ struct BufferCache<Generation: CacheGeneration> {
     private var bytesPromoted = 0
 
     /// The limit for each generation.
-    static var maxBytesRead: Int { 2 << 20 }
+    static var maxBytesRead: Int { CacheScale.scale(2 << 20) }
     /// Without this limit, every written value would stay for as long as clients poll its key.
-    static var maxBytesPromoted: Int { 16 << 20 }
+    static var maxBytesPromoted: Int { CacheScale.scale(16 << 20) }
 
     var count: Int { young.count + old.count }
 
