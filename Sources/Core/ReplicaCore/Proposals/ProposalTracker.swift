@@ -45,7 +45,7 @@ struct ProposalTracker {
     private var waitList = WaitList<Pending>()
     /// The total size of the pending proposals.
     private(set) var bytes = 0
-    private var adminCount = 0
+    private var (adminCount, adminBytes) = (0, 0)
     private var batch: [EntryPayload] = []
     private var batchBytes = 0
     private var batchTime = BatchTime()
@@ -56,7 +56,6 @@ struct ProposalTracker {
     private let maxPending: Int
     private let maxBytes: Int
 
-    private static let reservedAdminRequests = 64
     /// The memory that a proposal uses in addition to its value and path.
     private static let overhead = 256
     private static let maxBatchCount = 512
@@ -84,14 +83,14 @@ struct ProposalTracker {
         waitList.count < maxPending && (bytes == 0 || bytes + size + Self.overhead <= maxBytes)
     }
 
-    /// Each login with a simple token is such a request. Some are admitted even when writes take all the capacity.
-    var hasAdminCapacity: Bool { adminCount < Self.reservedAdminRequests || hasCapacity(for: 0) }
+    /// Each login with a simple token is such a request. Writes cannot take their capacity.
+    var hasAdminCapacity: Bool { adminCount < max(maxPending, 64) && adminBytes < maxBytes }
 
     /// Times are monotonic nanoseconds.
     mutating func add(_ payload: EntryPayload, start: Int64, timeout: Int64, _ completion: Completion) {
         let size = payload.size + Self.overhead
         bytes += size
-        if case .admin = completion { adminCount += 1 }
+        if case .admin = completion { (adminCount, adminBytes) = (adminCount + 1, adminBytes + size) }
         waitList.add(
             payload.request, deadline: start + timeout,
             Pending(request: payload.request, start: start, bytes: size, completion: completion, batchTime: batchTime))
@@ -246,6 +245,6 @@ struct ProposalTracker {
 
     private mutating func releaseCapacity(_ pending: Pending) {
         bytes -= pending.bytes
-        if case .admin = pending.completion { adminCount -= 1 }
+        if case .admin = pending.completion { (adminCount, adminBytes) = (adminCount - 1, adminBytes - pending.bytes) }
     }
 }
