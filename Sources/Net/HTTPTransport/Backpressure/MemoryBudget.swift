@@ -142,7 +142,7 @@ package final class MemoryBudget {
         pool.wakeLoops()
     }
 
-    private func evict(_ account: MemoryAccount) {
+    func evict(_ account: MemoryAccount) {
         evictedTotal &+= 1
         account.owner?.closeImmediately()
         account.close()

@@ -102,7 +102,7 @@ extension HTTPConnection: MemoryOwner {
 
     /// If other requests are queued, revokes the reservation of a transfer that is too slow or of a request that waits for a lock.
     func revokeSlowReservations() {
-        if responseReservation?.isTooSlow(isWaitingForClient: pendingWrites.unsentBytes > 0) == true { return closeImmediately() }
+        if responseReservation?.isTooSlow(isWaitingForClient: !pendingWrites.isEmpty) == true { listener.budget.evict(account) }
         guard let (reservation, since) = bodyReservation, reservation.delaysOthers else { return }
         let silentSeconds = listener.second - max(since, lastReceived)
         let isSilent = isReceivingBody && silentSeconds > HTTPServerLimits.largeBodyIdleTimeoutSeconds
