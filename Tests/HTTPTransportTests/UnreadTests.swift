@@ -150,7 +150,7 @@ struct UnreadTests {
             client.send(Self.get("/huge"))
             #expect(try client.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
         }
-        #expect(try server.onLoop { listener, _ in listener.evictedConnectionsTotal } > 0)
+        #expect(try server.eventually { listener, _ in listener.evictedConnectionsTotal > 0 })
         withExtendedLifetime(clients) {}
     }
 
