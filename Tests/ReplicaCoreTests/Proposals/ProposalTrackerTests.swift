@@ -44,6 +44,17 @@ struct ProposalTrackerTests {
         #expect(tracker.bytes == 0 && tracker.count == 0)
     }
 
+    @Test mutating func writesDoNotTakeTheCapacityOfLogins() {
+        tracker = ProposalTracker(maxPending: 100, maxBytes: 1 << 20, lastRequest: 0)
+        for _ in 0..<100 { add() }
+        for _ in 0..<100 {
+            #expect(tracker.hasAdminCapacity)
+            let payload = CommandCodec.encode(command(1), time: 0, client: [], request: tracker.newRequest())
+            tracker.add(payload, start: 0, timeout: 10, .admin { _ in })
+        }
+        #expect(!tracker.hasAdminCapacity)
+    }
+
     @Test("Each proposal completes once, and only through a deferred callback")
     mutating func proposalCompletesOnceThroughDeferredCallback() {
         let one = add()

@@ -71,8 +71,9 @@ final class HandshakeVerification: ChannelInboundHandler, RemovableChannelHandle
 }
 
 extension ChannelPipeline.SynchronousOperations {
-    /// Whether the handshake is suspended until this side has verified the other's certificates.
-    package var isVerifyingCertificates: Bool { (try? handler(type: HandshakeGate.self))?.isSuspended ?? false }
+    /// Whether the handshake is suspended until this side has verified the other's certificates. The wait for a permit does
+    /// not count, or padding would let a stalled client keep its place in the listener.
+    package var isVerifyingCertificates: Bool { (try? handler(type: HandshakeGate.self))?.phase == .verifying }
 }
 
 extension ChannelHandlerContext {
