@@ -65,11 +65,12 @@ struct SlowReaderTests {
         let revision = try fill(server, with: "y")
         try #require(try eventually { try query("SELECT count(*) FROM revisions", server) == "80\n" })
         #expect(try eventually { try pinnedWALBytes(server) == 0 })
-        #expect((400_000..<1_500_000).contains(try bufferedBytes()), "only the first page is buffered")
+        // A page also ends after 5 ms, so the number of its keys varies.
+        #expect((50_000..<1_500_000).contains(try bufferedBytes()), "only the first pages are buffered")
         _ = try #require(try V3JSONClient(port: server.port).call("kv/compaction", ["revision": "\(revision)"]))
         #expect(try eventually(within: 55) { try query("SELECT count(*) FROM revisions", server) == "40\n" })
-        #expect(try countValues("x", in: stream) == 10 && countValues("y", in: stream) == 0)
-        #expect(try eventually { try bufferedBytes() < 100_000 })
+        #expect(try (1...20).contains(countValues("x", in: stream)) && countValues("y", in: stream) == 0)
+        #expect(try eventually { try bufferedBytes() < 50_000 })
     }
 
     @Test(.enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
