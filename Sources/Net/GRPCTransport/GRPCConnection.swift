@@ -138,8 +138,8 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        isReading = false
-        flush()
+        // The end of the input gets here too, and an unoptimized SwiftNIO asserts if a failed write then closes the channel.
+        if exchange(&isReading, with: false) { flush() }
         context.fireChannelReadComplete()
     }
 

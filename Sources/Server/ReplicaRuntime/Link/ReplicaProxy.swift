@@ -27,6 +27,8 @@ package final class ReplicaProxy {
     /// The rest of a batch of replies. Returns whether it has finished within the slice.
     private var delivery: ((TimeSlice) -> Bool)?
     private var bulkWork = Deque<() -> Void>()
+    /// Those of the batch that is being delivered. Bulk work keeps them, because it may hold the batch's results.
+    private var receipts: [LoopMailbox.Receipt] = []
     /// The end of the last slice, if that left work.
     private var yieldTime: NIODeadline?
 
@@ -71,19 +73,19 @@ package final class ReplicaProxy {
     }
 
     package func scheduleBulkWork(_ body: @escaping () -> Void) {
-        bulkWork.append(body)
+        bulkWork.append { [receipts] in withExtendedLifetime(receipts, body) }
         link.replies.wake()
     }
 
     /// Returns whether work is left.
     private func runSlice() -> Bool {
         // A backlog gets as much time as the sockets have just had, or a burst of handshakes would starve the responses.
-        let length = yieldTime.map { min(max(.now() - $0, TimeSlice.standard), Self.maxSlice) } ?? TimeSlice.standard
-        let isDone = deliverReplies(within: TimeSlice(length))
-        let slice = TimeSlice()
-        while !slice.isOver, let body = bulkWork.popFirst() { withLatestView(body) }
-        yieldTime = isDone ? nil : .now()
-        return !isDone || !bulkWork.isEmpty
+        let length = yieldTime.map { min(.now() - $0, Self.maxSlice) } ?? .zero
+        let isDone = deliverReplies(within: TimeSlice(max(length, TimeSlice.standard)))
+        let slice = TimeSlice(length)
+        repeat { bulkWork.popFirst().map(withLatestView) } while !slice.isOver && !bulkWork.isEmpty
+        yieldTime = isDone && bulkWork.isEmpty ? nil : .now()
+        return yieldTime != nil
     }
 
     /// Handles the last replies of a replica that has stopped.
@@ -118,9 +120,11 @@ package final class ReplicaProxy {
             }
         }
         var rest = batch.replies.indices
-        return { slice in
+        return { [self] slice in
+            receipts = batch.receipts
+            defer { receipts = [] }
             while !slice.isOver, let next = rest.popFirst() { deliver(batch.replies[next]) }
-            return withExtendedLifetime(batch.receipts) { rest.isEmpty }
+            return rest.isEmpty
         }
     }
 

@@ -34,7 +34,9 @@ final class PagedRead {
         if caller.isCancelled { return }
         let token = context.kv.read(cursor, isSerializable: isSerializable) { [self] result in
             caller.trace.add(context.replica.takeTiming())
-            if !caller.isCancelled { attempt { () throws(V3Error) in try handle(result) } }
+            func run() { if !caller.isCancelled { attempt { () throws(V3Error) in try handle(result) } } }
+            // The response to a write must not queue behind the pages of all lists.
+            if case .done(let page, _) = result, page.bytes > 64 << 10 { context.replica.scheduleBulkWork(run) } else { run() }
         }
         context.withdraw(token, onCancelOf: caller)
     }
