@@ -8,12 +8,12 @@
 FROM docker.io/library/swift:6.3-bookworm AS build
 WORKDIR /src
 COPY . .
-# Installs the headers of SQLite, libyaml, libxcrypt and zlib, and links the Swift runtime statically.
+# Installs the headers of SQLite, libyaml, libxcrypt, libzstd and zlib, and links the Swift runtime statically.
 RUN tools/install --prefix /opt/etclite
 
 FROM docker.io/library/debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libcrypt1 libsqlite3-0 libstdc++6 libyaml-0-2 zlib1g \
+    && apt-get install -y --no-install-recommends ca-certificates libcrypt1 libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 zlib1g \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --user-group --home-dir /var/lib/etclite --shell /usr/sbin/nologin etclite \
     && install -d -o etclite -g etclite -m 0700 /var/lib/etclite

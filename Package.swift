@@ -76,13 +76,15 @@ let targets: [Target] = [
     module("Server/Bcrypt", ["CCrypt", .product(name: "Crypto", package: "swift-crypto")]),
     // Storage.
     .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
+    .systemLibrary(name: "CZstd", path: "Sources/Storage/CZstd", providers: [.apt(["libzstd-dev"])]),
     .target(name: "CVFS", dependencies: ["CSQLite"], path: "Sources/Storage/CVFS"),
     module("Storage/SQLite", ["CSQLite", "CVFS"]),
     .target(
         name: "Migrations", path: "migrations", exclude: ["README.md"],
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),
     module(
-        "Storage/Storage", ["SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", algorithms, deque]),
+        "Storage/Storage",
+        ["CZstd", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History", algorithms, deque]),
     // Network and server.
     module(
         "Server/ReplicaRuntime",

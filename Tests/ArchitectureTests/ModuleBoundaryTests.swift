@@ -15,8 +15,8 @@ private enum Boundaries {
     static let modules: [String: Set<String>] = pure.merging(
         [
             "Fairness": [], "Background": [], "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [],
-            "SQLite": ["CSQLite", "CVFS"],
-            "Storage": ["History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "SQLite": ["CSQLite", "CVFS"], "CZstd": [],
+            "Storage": ["CZstd", "History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": [
                 "History", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],

@@ -6,6 +6,7 @@ import Raft
 ///     log-FIRST-openN-MEMBER.db      a segment that is being written, or waits to be closed
 ///     base-INDEX-MEMBER.db           a base snapshot: a backup of the state at INDEX
 ///
+/// In an archive the name ends in `.db.zst`, unless an operator has decompressed the file.
 /// `--archive-command` gets the name with the prefix `TIMELINE.`, so that one directory can hold several timelines.
 package struct HistoryFile: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
@@ -20,23 +21,28 @@ package struct HistoryFile: Hashable, Sendable {
     package let member: MemberID
 
     package let prefix: Timeline?
+    package let isCompressed: Bool
 
-    package init(_ kind: Kind, member: MemberID, prefix: Timeline? = nil) {
-        (self.kind, self.member, self.prefix) = (kind, member, prefix)
+    package init(_ kind: Kind, member: MemberID, prefix: Timeline? = nil, isCompressed: Bool = false) {
+        (self.kind, self.member, self.prefix, self.isCompressed) = (kind, member, prefix, isCompressed)
     }
+
+    package var compressed: HistoryFile { HistoryFile(kind, member: member, prefix: prefix, isCompressed: true) }
+    package var decompressed: HistoryFile { HistoryFile(kind, member: member, prefix: prefix) }
 
     /// Returns nil for any other name, including those of journals and partial copies.
     package init?(name: String) {
-        let sections = name.split(separator: ".").dropLast()
+        let isCompressed = name.hasSuffix(".zst")
+        let sections = name.split(separator: ".").dropLast(isCompressed ? 2 : 1)
         let prefix = sections.dropLast().last.flatMap { Timeline(String($0)) }
         let parts = sections.last?.split(separator: "-") ?? []
         guard parts.count >= 3, let index = UInt64(parts[1]), index <= Int64.max,
             let member = MemberID(hex: String(parts[parts.count - 1]))
         else { return nil }
         if parts[0] == "base" {
-            self.init(.base(index: index), member: member, prefix: prefix)
+            self.init(.base(index: index), member: member, prefix: prefix, isCompressed: isCompressed)
         } else if index > 0, let last = UInt64(parts[2]), last >= index {
-            self.init(.segment(first: index, last: last), member: member, prefix: prefix)
+            self.init(.segment(first: index, last: last), member: member, prefix: prefix, isCompressed: isCompressed)
         } else if index > 0, let attempt = Int(parts[2].dropFirst(4)) {
             self.init(.openSegment(first: index, attempt: attempt), member: member, prefix: prefix)
         } else {
@@ -45,10 +51,10 @@ package struct HistoryFile: Hashable, Sendable {
         guard self.name == name else { return nil }
     }
 
-    /// Recognizes a file that is still compressed or encrypted, such as `log-….db.gz`. Returns nil for unfinished copies and for
+    /// Recognizes a file that is encrypted or in another format, such as `log-….db.gz`. Returns nil for unfinished copies and for
     /// files that were set aside.
     init?(extendedName name: String) {
-        guard let suffix = name.firstRange(of: ".db."),
+        guard let suffix = name.firstRange(of: ".db."), !name.hasSuffix(".db.zst"),
             ![".partial", ".rejected", ".damaged", "-journal"].contains(where: name.hasSuffix)
         else { return nil }
         self.init(name: name[..<suffix.lowerBound] + ".db")
@@ -71,10 +77,11 @@ package struct HistoryFile: Hashable, Sendable {
     package var name: String {
         func padded(_ index: UInt64) -> String { String(repeating: "0", count: max(0, 16 - "\(index)".count)) + "\(index)" }
         let prefix = prefix.map { "\($0)." } ?? ""
+        let suffix = "-\(member).db" + (isCompressed ? ".zst" : "")
         return switch kind {
-        case .segment(let first, let last): prefix + "log-\(padded(first))-\(padded(last))-\(member).db"
-        case .openSegment(let first, let attempt): prefix + "log-\(padded(first))-open\(attempt)-\(member).db"
-        case .base(let index): prefix + "base-\(padded(index))-\(member).db"
+        case .segment(let first, let last): prefix + "log-\(padded(first))-\(padded(last))" + suffix
+        case .openSegment(let first, let attempt): prefix + "log-\(padded(first))-open\(attempt)" + suffix
+        case .base(let index): prefix + "base-\(padded(index))" + suffix
         }
     }
 

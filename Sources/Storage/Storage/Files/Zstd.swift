@@ -1,0 +1,140 @@
+import CZstd
+import Glibc
+
+/// Compresses a SQLite file into one zstd frame with a content size and a checksum (RFC 8878), and back.
+///
+/// Both directions use bounded memory. The target must not exist yet; it is private, is not synced, and is removed after an error.
+package enum Zstd {
+    private static let chunkBytes = 1 << 18
+    /// Decompression leaves this much of the volume free.
+    private static let reservedBytes = 1 << 20
+
+    package static func compress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil) throws(StorageError)
+    {
+        guard let context = ZSTD_createCCtx() else { throw .failed("cannot compress \(path): out of memory") }
+        defer { ZSTD_freeCCtx(context) }
+        let source = try Source(path)
+        ZSTD_CCtx_setParameter(context, ZSTD_c_checksumFlag, 1)
+        ZSTD_CCtx_setPledgedSrcSize(context, UInt64(source.size))
+        try convert(source, to: target, cancellation) { (input, output) throws(StorageError) in
+            let isLast = input.size == 0
+            let result = ZSTD_compressStream2(context, &output, &input, isLast ? ZSTD_e_end : ZSTD_e_continue)
+            if let reason = errorText(result) { throw .failed("cannot compress \(path): \(reason)") }
+            return isLast && result == 0
+        }
+    }
+
+    /// The file is untrusted. No more is written than it declares, and nothing unless that fits and begins like a database.
+    ///
+    /// - Throws: `corrupted`, with `path`, if the file is truncated, damaged or anything but such a frame.
+    package static func decompress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil)
+        throws(StorageError)
+    {
+        func damage(_ reason: String) -> StorageError {
+            .corrupted(file: path, location: "its zstd frame", reason: reason + "; replace it with an intact copy")
+        }
+        guard let context = ZSTD_createDCtx() else { throw .failed("cannot decompress \(path): out of memory") }
+        defer { ZSTD_freeDCtx(context) }
+        let source = try Source(path)
+        let start = try source.read(at: 0)
+        let declared = ZSTD_getFrameContentSize(start, start.count)
+        // The two largest numbers stand for "unknown" and "invalid".
+        guard declared != .max else { throw .rejected("\(path) does not declare its size; decompress it with zstd -d") }
+        guard let size = Int(exactly: declared), size > 0 else { throw damage("the header is truncated or invalid") }
+        let directory = FileOperations.directoryOf(target)
+        if let free = FileOperations.freeBytes(directory), size > free - reservedBytes {
+            throw .diskFull(
+                "\(path) expands to \(size) bytes, but \(directory) has \(free); free some space if that size is plausible")
+        }
+        var (consumed, produced) = (0, 0)
+        try convert(source, to: target, cancellation) { (input, output) throws(StorageError) in
+            let before = input.pos
+            let result = ZSTD_decompressStream(context, &output, &input)
+            if let reason = errorText(result) { throw damage(reason) }
+            let bytes = UnsafeRawBufferPointer(start: output.dst, count: output.pos)
+            guard zip(bytes, "SQLite format 3\0".utf8.dropFirst(produced)).allSatisfy({ $0 == $1 }) else {
+                throw damage("it does not hold a SQLite file")
+            }
+            consumed += input.pos - before
+            produced += output.pos
+            guard produced <= size else { throw damage("it expands beyond the size that it declares") }
+            if result == 0, consumed < source.size { throw damage("other data follows it") }
+            if result == 0 ? produced < size : input.size == 0 && output.pos == 0 { throw damage("it is truncated") }
+            return result == 0
+        }
+    }
+
+    private static func errorText(_ result: Int) -> String? {
+        ZSTD_isError(result) == 0 ? nil : String(cString: ZSTD_getErrorName(result)).lowercased()
+    }
+
+    /// Writes the output of `step` until it returns true. Its input is empty at the end of the source.
+    private static func convert(
+        _ source: Source, to path: String, _ cancellation: CancellationToken?,
+        step: (inout ZSTD_inBuffer, inout ZSTD_outBuffer) throws(StorageError) -> Bool
+    ) throws(StorageError) {
+        let files = FileSystem.simulated
+        let target = files == nil ? open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600) : -1
+        guard target >= 0 || files != nil else { throw FileOperations.makeError("cannot create \(path)", errno) }
+        let inputBytes = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkBytes, alignment: 1)
+        let outputBytes = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkBytes, alignment: 1)
+        var (input, offset, isDone) = (ZSTD_inBuffer(src: inputBytes.baseAddress, size: 0, pos: 0), 0, false)
+        defer {
+            inputBytes.deallocate()
+            outputBytes.deallocate()
+            if target >= 0 { close(target) }
+            if !isDone { try? FileOperations.remove(path) }
+        }
+        while !isDone {
+            if cancellation?.isCancelled == true { throw .failed("the copy of \(source.path) was cancelled") }
+            if input.pos == input.size {
+                let chunk = try source.read(at: offset)
+                chunk.withUnsafeBytes { inputBytes.copyMemory(from: $0) }
+                (input.size, input.pos, offset) = (chunk.count, 0, offset + chunk.count)
+            }
+            var output = ZSTD_outBuffer(dst: outputBytes.baseAddress, size: chunkBytes, pos: 0)
+            let isLast = try step(&input, &output)
+            let bytes = [UInt8](UnsafeRawBufferPointer(start: output.dst, count: output.pos))
+            if let files {
+                guard bytes.isEmpty || files.append(path, bytes) else { throw .failed("cannot write \(path)") }
+            } else {
+                try FileOperations.writeAll(bytes[...], to: target, name: path)
+            }
+            isDone = isLast
+        }
+    }
+
+    /// A regular file, real or simulated, that is open for reading.
+    private final class Source {
+        let path: String
+        let size: Int
+        private let descriptor: Int32
+
+        init(_ path: String) throws(StorageError) {
+            guard !FileOperations.isAbsent(path) else { throw .removed(file: path) }
+            try FileOperations.requireFile(path, followLinks: true)
+            let size = FileOperations.size(path) ?? 0
+            let descriptor = FileSystem.simulated == nil ? open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1
+            guard descriptor >= 0 || FileSystem.simulated != nil else {
+                throw FileOperations.makeError("cannot open \(path)", errno)
+            }
+            (self.path, self.size, self.descriptor) = (path, size, descriptor)
+        }
+
+        deinit { if descriptor >= 0 { close(descriptor) } }
+
+        func read(at offset: Int) throws(StorageError) -> [UInt8] {
+            let wanted = min(chunkBytes, size - offset)
+            guard wanted > 0 else { return [] }
+            if let files = FileSystem.simulated {
+                guard let bytes = files.read(path, offset, wanted) else { throw .failed("cannot read \(path)") }
+                return bytes
+            }
+            var bytes = [UInt8](repeating: 0, count: wanted)
+            let count = pread(descriptor, &bytes, wanted, offset)
+            guard count >= 0 else { throw FileOperations.makeError("cannot read \(path)", errno) }
+            bytes.removeLast(wanted - count)
+            return bytes
+        }
+    }
+}
