@@ -57,8 +57,9 @@ typedef struct vfs_file {
     /* WAL only: its main database. */
     struct vfs_file *database;
     wal_writes wal;
-    /* The number of bytes after which the VFS syncs by itself (0 for never), and the bytes written since the last sync. */
-    int synced_every, unsynced;
+    /* The end of the last paced write, and the requests of the current slice. */
+    sqlite3_int64 written_end;
+    int requests;
     /* Main database only: see `etclite_vfs_observe_overwrites`. */
     etclite_overwrite_observer observer;
     void *observer_context;

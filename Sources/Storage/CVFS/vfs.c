@@ -10,6 +10,7 @@ sqlite3_vfs *etclite_system_vfs;
 static vfs_shim vfs;
 static pthread_once_t registered = PTHREAD_ONCE_INIT;
 static int registration_result;
+static _Thread_local struct etclite_pacer pacer;
 
 #define FILE_OF(base) ((vfs_file *)(base))
 #define REAL(base) (FILE_OF(base)->real)
@@ -26,7 +27,6 @@ static int file_read(sqlite3_file *base, void *buffer, int amount, sqlite3_int64
 }
 static int file_sync(sqlite3_file *base, int flags) {
     int result = etclite_wal_flush(FILE_OF(base));
-    FILE_OF(base)->unsynced = 0;
     return result != SQLITE_OK ? result : REAL(base)->pMethods->xSync(REAL(base), flags);
 }
 static int write_any(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
@@ -40,12 +40,18 @@ static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite
     vfs_file *file = FILE_OF(base);
     will_overwrite(file, offset, offset + amount);
     int result = write_any(file, buffer, amount, offset);
-    if (result != SQLITE_OK || file->synced_every == 0) return result;
-    file->unsynced += amount;
-    if (file->unsynced < file->synced_every) return SQLITE_OK;
+    if (result != SQLITE_OK || pacer.pause == NULL) return result;
+    /* A WAL's frames are rewritten in part, and the kernel joins writes to neighbouring pages. */
+    int is_adjacent = offset >= file->written_end && offset / 4096 <= (file->written_end + 4095) / 4096 + file->is_wal;
+    sqlite3_int64 start = is_adjacent ? file->written_end : offset;
+    file->written_end = offset + amount;
+    file->requests += !is_adjacent + (int)(file->written_end / ETCLITE_REQUEST_BYTES - start / ETCLITE_REQUEST_BYTES);
+    if (file->requests < ETCLITE_SLICE_REQUESTS) return SQLITE_OK;
     /* This sync guarantees nothing, so buffered data stays buffered. */
-    file->unsynced = 0;
-    return file->real->pMethods->xSync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+    file->requests = 0;
+    result = file->real->pMethods->xSync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+    if (result == SQLITE_OK) pacer.pause(pacer.context);
+    return result;
 }
 static int file_truncate(sqlite3_file *base, sqlite3_int64 size) {
     will_overwrite(FILE_OF(base), size, INT64_MAX);
@@ -139,11 +145,7 @@ vfs_file *etclite_vfs_file(sqlite3 *db, int operation) {
     return result == SQLITE_OK && base != NULL && base->pMethods == &methods ? FILE_OF(base) : NULL;
 }
 
-void etclite_vfs_sync_every(sqlite3 *db, int bytes) {
-    vfs_file *files[] = {etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER), etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER)};
-    for (int i = 0; i < 2; i++)
-        if (files[i] != NULL) files[i]->synced_every = bytes;
-}
+struct etclite_pacer *etclite_thread_pacer(void) { return &pacer; }
 
 int etclite_vfs_observe_overwrites(sqlite3 *db, etclite_overwrite_observer observer, void *context) {
     vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);

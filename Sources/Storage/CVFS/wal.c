@@ -60,8 +60,8 @@ int etclite_wal_flush(vfs_file *file) {
     if (wal->waiting_bytes == 0) return SQLITE_OK;
     int bytes = wal->waiting_bytes;
     wal->waiting_bytes = wal->has_around = 0;
-    /* Also true while the log is being created and `gathers` is not set yet. */
-    int is_synced_at_commits = file->is_wal && file->synced_every == 0;
+    /* The log is the database without page checksums. `gathers` is not set yet while it is being created. */
+    int is_synced_at_commits = file->is_wal && file->database->page_bytes == 0;
     int result = is_synced_at_commits && ends_before(file, wal->waiting_offset + bytes)
         ? write_new_part(file, wal->waiting, bytes, wal->waiting_offset)
         : file->real->pMethods->xWrite(file->real, wal->waiting, bytes, wal->waiting_offset);

@@ -48,11 +48,8 @@ package final class Connection {
             if !isReadOnly, sqlite3_db_readonly(handle, "main") == 1 { throw readOnlyHeaderError(nil) }
             // A newly created file has no WAL yet, so this has no effect on it.
             if profile == .durableWriter { etclite_wal_gather(handle) }
-            if profile == .stateWriter {
-                // The first read of a new file creates its WAL.
-                try execute("SELECT 1 FROM sqlite_schema LIMIT 1")
-                syncWhileWriting()
-            }
+            // The first read of a new file creates its WAL.
+            if profile == .stateWriter { try execute("SELECT 1 FROM sqlite_schema LIMIT 1") }
         } catch {
             close()
             throw error
@@ -60,12 +57,6 @@ package final class Connection {
     }
 
     deinit { close() }
-
-    /// Also syncs the files after every `bytesBetweenSyncs` written.
-    package func syncWhileWriting() { etclite_vfs_sync_every(handle, Connection.bytesBetweenSyncs) }
-
-    /// A few milliseconds of disk time, which bounds how long a Raft log commit waits for these writes.
-    private static let bytesBetweenSyncs: Int32 = 1 << 20
 
     /// Closes the connection; no statement may be used afterwards. After a checkpoint, a writer leaves an empty WAL that keeps
     /// its file size.

@@ -4,12 +4,11 @@ import Testing
 
 @Suite("The pace of log compaction")
 struct LogCompactionPaceTests {
-    @Test func slowStepIsFollowedByALongerPause() {
+    @Test func stepUnderLoadFreesTwiceWhatWasAppended() {
         var pace = LogCompactionPace()
-        #expect(pace.delay(at: 0) == 0)
-        pace.recordStep(from: 0, to: 100, isLast: false)
-        pace.recordAppend(bytes: 1000, allowance: 1000)
-        #expect(pace.delay(at: 100) == 400 && pace.delay(at: 500) == 0 && pace.debt == 0)
+        pace.recordAppend(bytes: 100_000, allowance: 100_000)
+        #expect([199_999, 200_000].map { pace.endsStep(freedBytes: $0, nanoseconds: 0, isLogIdle: false) } == [false, true])
+        #expect([0, 5_000_000].map { pace.endsStep(freedBytes: 1 << 20, nanoseconds: $0, isLogIdle: true) } == [false, true])
     }
 
     @Test func compactionThatIsBehindKeepsUpWithAppendsUntilItEnds() {
@@ -18,7 +17,8 @@ struct LogCompactionPaceTests {
         for isLast in [false, true] {
             pace.recordAppend(bytes: 30, allowance: 1000)
             #expect(pace.delay(at: 100) == 0 && pace.debt == 30)
-            pace.recordStep(from: 0, to: 100, isLast: isLast)
+            #expect(!pace.endsStep(freedBytes: 29, nanoseconds: .max, isLogIdle: false))
+            pace.recordStep(next: 500, isLast: isLast)
         }
         pace.recordAppend(bytes: 30, allowance: 1000)
         #expect(pace.delay(at: 100) == 400 && pace.debt == 0)

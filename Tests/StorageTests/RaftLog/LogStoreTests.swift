@@ -240,11 +240,11 @@ struct LogCompactionTests {
         let store = try LogStore(path)
         let entries = (UInt64(1)...200).map { Logs.entry($0, value: Array(repeating: 7, count: 10_000)) }
         try store.write(nil, entries)
-        #expect(try !store.compactStep(upTo: 190, minBytes: minBytes) { true })
+        #expect(try !store.compactStep(upTo: 190) { $0 >= minBytes })
         let deleted = Int(store.compactionPoint.position.index.value)
         #expect((minBytes / 10_000...minBytes / 5000 + 2).contains(deleted))
         #expect(try Logs.contents(of: store) == Array(entries[deleted...]))
-        while try !store.compactStep(upTo: 190, shouldStop: { true }) {}
+        while try !store.compactStep(upTo: 190, shouldStop: { _ in true }) {}
         #expect(try Logs.contents(of: store) == Array(entries[190...]))
     }
 

@@ -249,7 +249,7 @@ struct MVCCStorageTests {
         try store.apply(.compact(revision: 201))
         try store.fixture.flush()
         let writer = store.fixture.store
-        #expect(try writer.compactStep { true })
+        while writer.compactedRows == 0 { try #require(try writer.compactStep { true }) }
         #expect((1..<50).contains(writer.compactedRows) && !writer.isCompacted(upTo: 201))
         while try writer.compactStep(shouldStop: { true }) {}
         #expect(writer.compactedRows == 199 && writer.isCompacted(upTo: 201))

@@ -442,6 +442,9 @@ final class ApplyWorker: @unchecked Sendable {
     }
 
     private func waitForFlush() {
+        let age = bufferingSince.map { (WallClock.monotonic - $0) / 1_000_000 } ?? 0
+        let backlog = flushWaiters.isEmpty ? flushPolicy.backlog(age: age) : 1
+        flushWorker.backlog.withLock { $0 = backlog }
         // Each commit wakes this thread, so the flag does not outlast its flush.
         isRejecting.store(stateMachine.isFlushing && flushPolicy.rejectsWrites, ordering: .relaxed)
         // On a full disk the loop rejects new writes, so the buffer hardly grows, and reads must continue.

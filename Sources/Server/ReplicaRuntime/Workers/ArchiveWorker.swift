@@ -19,7 +19,6 @@ final class ArchiveWorker: @unchecked Sendable {
     /// The state that other threads share with the archiver's host.
     private final class Shared: Sendable {
         let inbox = Inbox<Item>()
-        let throttle = Hook<Void>()
         let corruption = Hook<StorageError>()
         let isSuspended = Atomic<Bool>(false)
         let freezer = Mutex<StateFreezer?>(nil)
@@ -94,23 +93,21 @@ final class ArchiveWorker: @unchecked Sendable {
     private static func start(_ work: ArchiverWork, _ shared: Shared) {
         if work.kind == .base {
             shared.isBaseStreamed.store(false, ordering: .relaxed)
-            work.cancellation.throttle { shared.throttle.call(()) }
             shared.base.withLock { if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation } }
         }
         shared.running.add(1, ordering: .relaxed)
         let pool: BackgroundPool = work.kind == .base ? .copies : .member
         pool.submit {
-            work.run()
+            WritePacer.run { work.run() }
             shared.workEnded.notifyAll { shared.running.subtract(1, ordering: .relaxed) }
             shared.inbox.wake()
         }
     }
 
-    /// Starts the thread. Base snapshots are throttled like backups while `isUnderLoad` returns true.
-    func start(flushWorker: FlushWorker, isUnderLoad: @escaping @Sendable () -> Bool) {
+    /// Starts the thread.
+    func start(flushWorker: FlushWorker) {
         shared.freezer.withLock { $0 = StateFreezer(flushWorker: flushWorker, archiveWorker: nil) }
-        shared.throttle.set { _ in if isUnderLoad() { WorkerThread.yieldCPU() } }
-        WorkerThread(name: "history") { [self] in run() }.detach()
+        WorkerThread(name: "history") { [self] in WritePacer.run { run() } }.detach()
     }
 
     private func run() {

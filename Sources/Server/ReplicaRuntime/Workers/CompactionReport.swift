@@ -8,6 +8,8 @@ final class CompactionReport: Sendable {
         var finished: Int64
         /// The start of the compaction in progress, in monotonic nanoseconds.
         var start: Int64?
+        /// The compaction revision at that start and now.
+        var revisions: (first: Int64, last: Int64) = (0, 0)
         var deletedRows: UInt64 = 0
     }
 
@@ -20,12 +22,15 @@ final class CompactionReport: Sendable {
     }
 
     var deletedRows: UInt64 { state.withLock(\.deletedRows) }
+    /// Whether another compaction has arrived before the rows of the last one were deleted.
+    var isOvertaken: Bool { state.withLock { $0.revisions.first != $0.revisions.last } }
 
     /// Records one step of the compaction at `revision`, which began at `start`.
     func recordStep(of revision: Int64, since start: Int64, deletedRows: Int, isLast: Bool) {
         state.withLock { state in
             state.deletedRows += UInt64(deletedRows)
             guard revision > state.finished else { return }
+            state.revisions = (state.start == nil ? revision : state.revisions.first, revision)
             let start = state.start ?? start
             state.start = isLast ? nil : start
             guard isLast else { return }

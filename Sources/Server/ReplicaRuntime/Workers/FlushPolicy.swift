@@ -22,7 +22,7 @@ struct FlushPolicy {
     /// larger limits.
     static let ageMilliseconds = 200
     static let maxAgeMilliseconds = 1500
-    private static let smallBufferChanges = 1024
+    private static let smallBufferChanges = 64
     private static let maxChanges = 49152
     private static let maxBytes = Failpoint.limit("ETCLITE_WRITE_BUFFER_BYTES", otherwise: CacheScale.scale(16 << 20))
     /// Bounds the duration of a flush, its page cache and its part of the WAL. A lower limit shortens the wait for a flush, but fewer
@@ -53,6 +53,12 @@ struct FlushPolicy {
     }
 
     var isFull: Bool { bytes >= allowed(Self.maxBytes) || dirtyBytes >= allowed(Self.maxDirtyBytes) }
+
+    /// The backlog for `PacingRule`. It reaches 1 while the buffer still has room, and bounds the lag that a shell sees.
+    func backlog(age: Int64) -> Double {
+        let parts = [(changes, Self.maxChanges), (bytes, allowed(Self.maxBytes)), (dirtyBytes, allowed(Self.maxDirtyBytes))]
+        return parts.reduce(Double(age) / Double(5 * Self.maxAgeMilliseconds)) { max($0, 1.25 * Double($1.0) / Double($1.1)) }
+    }
 
     private func allowed(_ limit: Int) -> Int { min(limit, bytesAllowed) }
 

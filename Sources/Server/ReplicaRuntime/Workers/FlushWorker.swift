@@ -30,6 +30,7 @@ final class FlushWorker: @unchecked Sendable {
 
     private let inbox = Inbox<Item>()
     let revisionPins = RevisionPins()
+    let backlog = Mutex(0.0)
     private var store: StateWriter
     private let directory: String
     private let historyEvents: Int
@@ -87,8 +88,6 @@ final class FlushWorker: @unchecked Sendable {
     private static let pauseMilliseconds = FlushPolicy.maxAgeMilliseconds
     /// The additional idle time after which the file is vacuumed.
     private static let vacuumDelayMilliseconds = 4000
-    /// The interval between the steps of a vacuum or a compaction.
-    private static let stepIntervalMilliseconds = 20
 
     /// - Parameter directory: the data directory's path.
     init(
@@ -166,7 +165,11 @@ final class FlushWorker: @unchecked Sendable {
     /// Whether flushing is stalled, in which case callers must not wait for the flush in progress.
     var isDiskFull: Bool { full.withLock { $0 } }
 
-    func run() {
+    func run() { WritePacer.run(backlog: { self.isBehind ? 1 : self.backlog.withLock { $0 } }, processItems) }
+
+    private var isBehind: Bool { mustAbandonWrite || !vacuumWaiters.isEmpty || isCompacting && compactionReport.isOvertaken }
+
+    private func processItems() {
         do {
             var isStopping = false
             while !isStopping {
@@ -292,7 +295,7 @@ final class FlushWorker: @unchecked Sendable {
     private var waitMilliseconds: Int? {
         if !vacuumWaiters.isEmpty { return 1 }
         if retriesCheckpoint { return FlushWorker.retryMilliseconds }
-        if isVacuuming || isCompacting { return FlushWorker.stepIntervalMilliseconds }
+        if isVacuuming || isCompacting { return 1 }
         if isHistoryPinned { return FlushWorker.retryMilliseconds }
         if hasCachedPages { return FlushWorker.pauseMilliseconds }
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil

@@ -143,10 +143,10 @@ final class LogWriter: @unchecked Sendable {
         if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
         if isStepDue {
             let start = WallClock.monotonic
-            let hasMore = try compactStep(minBytes: pace.debt) {
-                WallClock.monotonic - start >= LogCompactionPace.stepNanoseconds
-            }
-            pace.recordStep(from: start, to: WallClock.monotonic, isLast: !hasMore)
+            let isIdle = WritePacer.rule.withLockedValue { $0.isLogIdle(at: start) }
+            let hasMore = try compactStep { pace.endsStep(freedBytes: $0, nanoseconds: WallClock.monotonic - start, isLogIdle: isIdle) }
+            // This thread cannot sleep, and its steps delay commits without making them slow.
+            pace.recordStep(next: WallClock.monotonic + (isIdle ? 0 : PacingRule.intervals.upperBound), isLast: !hasMore)
         }
         // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
         do { try store.checkpointIfDue() } catch .diskFull {} catch { throw error }
@@ -247,6 +247,7 @@ final class LogWriter: @unchecked Sendable {
                 })
             else { return false }
             lastWrite = WallClock.monotonic
+            WritePacer.rule.withLockedValue { $0.recordCommit(from: start, to: lastWrite) }
             bytesUnmeasured += entries.bytes
             if isCompacting { pace.recordAppend(bytes: entries.bytes, allowance: min(64 << 20, store.budget.walBytes)) }
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
@@ -319,14 +320,14 @@ final class LogWriter: @unchecked Sendable {
 
     /// Runs one step of the requested compaction. Returns true if more can be deleted now; on a full disk the request stays
     /// pending.
-    private func compactStep(minBytes: Int = 0, shouldStop: () -> Bool = { false }) throws(StorageError) -> Bool {
+    private func compactStep(shouldStop: (Int) -> Bool = { _ in false }) throws(StorageError) -> Bool {
         let target = compactionTarget.load(ordering: .relaxed)
         guard target > 0 else { return false }
         // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
         let before = store.compactionPoint
         defer { if store.compactionPoint != before { mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
         do {
-            guard try store.compactStep(upTo: Index(target), minBytes: minBytes, shouldStop: shouldStop) else { return true }
+            guard try store.compactStep(upTo: Index(target), shouldStop: shouldStop) else { return true }
         } catch {
             guard error.writeStall != nil else { throw error }
             isCompactionBlocked = true

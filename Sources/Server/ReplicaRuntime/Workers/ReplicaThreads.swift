@@ -46,7 +46,7 @@ final class ReplicaThreads: Sendable {
         let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)
         WorkerThread(name: "fetch") { fetcher.run() }.detach()
         archiveWorker = opened.archiveWorker
-        archiveWorker?.start(flushWorker: flushWorker) { applyWorker.isUnderLoad }
+        archiveWorker?.start(flushWorker: flushWorker)
         scrubber.start(flushWorker, fileLock: fileLock, fail: fail)
         self.fetcher = fetcher
         self.log = log

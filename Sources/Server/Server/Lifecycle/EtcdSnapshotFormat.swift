@@ -14,7 +14,7 @@ struct EtcdSnapshotFormat: SnapshotFormat {
 
     func convert(_ backup: CopySource, isCancelled: @Sendable () -> Bool) -> Result<CopySource, SnapshotConversionError> {
         do throws(StorageError) {
-            return .success(try write(backup, isCancelled: isCancelled))
+            return .success(try WritePacer.run { () throws(StorageError) in try write(backup, isCancelled: isCancelled) })
         } catch {
             if !isCancelled() { logger.warning("snapshot failed: \(error)") }
             return .failure(SnapshotConversionError("snapshot failed: \(error)"))

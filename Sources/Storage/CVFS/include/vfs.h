@@ -19,9 +19,18 @@ int etclite_vfs_register(void);
  * assumption that does not hold. Not thread-safe. */
 const char *etclite_vfs_self_test(void);
 
-/* Syncs the database and its WAL after every `bytes` bytes written, in addition to SQLite's own syncs. For a connection that
- * writes much and rarely syncs: otherwise all its data reaches the disk at once, and delays the fsync of other small writes. */
-void etclite_vfs_sync_every(struct sqlite3 *db, int bytes);
+/* --- Pacing (vfs.c). --- */
+
+/* A slice of background writing is this many requests to the disk. A request is a run of adjacent bytes, up to the given size. */
+enum { ETCLITE_SLICE_REQUESTS = 24, ETCLITE_REQUEST_BYTES = 32 * 1024 };
+
+struct etclite_pacer {
+    void (*pause)(void *context);
+    void *context;
+};
+
+/* The calling thread's pacer. While `pause` is set, each slice that the thread writes to a file is synced and followed by a call. */
+struct etclite_pacer *etclite_thread_pacer(void);
 
 /* --- Observing the main file (vfs.c). --- */
 

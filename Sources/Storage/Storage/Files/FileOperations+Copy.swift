@@ -1,4 +1,5 @@
 import Glibc
+import SQLite
 
 extension FileOperations {
     package enum Kind: Sendable {
@@ -69,6 +70,11 @@ extension FileOperations {
         close(file)
     }
 
+    /// Runs `body` with `ThreadPacing`, which covers SQLite's writes and `writeAll`.
+    package static func paced<Value, Failure>(by pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure) -> Value {
+        try ThreadPacing.run(pause: pause, body)
+    }
+
     /// Writes all bytes, retrying after partial writes.
     package static func writeAll(_ bytes: ArraySlice<UInt8>, to descriptor: Int32, name: String) throws(StorageError) {
         var remaining = bytes
@@ -80,6 +86,11 @@ extension FileOperations {
             }
             remaining = remaining.dropFirst(count)
         }
+        guard ThreadPacing.isActive, (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes) else { return }
+        guard fdatasync(descriptor) == 0 else { throw makeError("cannot sync \(name)", errno) }
+        // A copy would displace the database from the kernel's cache.
+        posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
+        ThreadPacing.pause()
     }
 
     /// Durably renames a file or directory, unless the new name exists.

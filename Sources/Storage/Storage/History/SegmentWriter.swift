@@ -28,8 +28,6 @@ final class SegmentWriter {
     /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
     static let largeFlushBytes = 1 << 20
     private static let largeFlushDeletions = 10_000
-    /// Syncing a larger flush at once would delay the Raft log. Only the writes that follow a large deletion reach this size.
-    private static let maxUnsyncedBytes = 24 << 20
     private static let largePageBytes = 32 << 10
     private static let maxSmallFlushes = 100
 
@@ -88,7 +86,6 @@ final class SegmentWriter {
         connection.releaseCacheMemory()
         allowance = maxBytes
         if buffer.totalBytes < Self.largeFlushBytes { smallFlushes += 1 }
-        if buffer.totalBytes > Self.maxUnsyncedBytes { connection.syncWhileWriting() }
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
         defer { connection.rollBack() }
@@ -155,7 +152,6 @@ final class SegmentWriter {
     private func prepareForLargeDeletion() throws(StorageError) {
         guard !hasKeyIndex else { return }
         try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) }
-        connection.syncWhileWriting()
         hasKeyIndex = true
     }
 

@@ -11,9 +11,9 @@ extension LogStore {
     /// Each step records the new start of the checksum chain in the same transaction, so a crash between steps leaves a shorter
     /// log and nothing to repair.
     ///
-    /// - Parameter shouldStop: Ends the step early, but only once it has freed `minBytes`. Deleting a row reads all of it, which
+    /// - Parameter shouldStop: Ends the step early. Deleting a row reads all of it, which
     ///   takes milliseconds if it has left the kernel's cache.
-    package func compactStep(upTo target: Index, minBytes: Int = 0, shouldStop: () -> Bool = { false }) throws(StorageError)
+    package func compactStep(upTo target: Index, shouldStop: (_ freedBytes: Int) -> Bool = { _ in false }) throws(StorageError)
         -> Bool
     {
         let (start, last) = (compactionPoint.position.index.value, min(target, tail.position.index).value)
@@ -23,7 +23,7 @@ extension LogStore {
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN IMMEDIATE") }
         defer { connection.rollBack() }
         let end = try mapErrors { () throws(SQLiteError) in
-            try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), minBytes: minBytes, shouldStop)
+            try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), shouldStop)
         }
         let link = try contents.link(at: Index(end))
         try mapErrors { () throws(SQLiteError) in
@@ -40,16 +40,16 @@ extension LogStore {
     }
 
     /// Deletes in growing batches, because rows may be of any size. Returns the first row that is left.
-    private func deleteRows(after start: UInt64, before limit: UInt64, minBytes: Int, _ shouldStop: () -> Bool)
+    private func deleteRows(after start: UInt64, before limit: UInt64, _ shouldStop: (Int) -> Bool)
         throws(SQLiteError) -> UInt64
     {
         func freePages() throws(SQLiteError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
-        let enoughPages = try freePages() + minBytes / connection.pageBytes()
+        let (freeBefore, pageBytes) = (try freePages(), try connection.pageBytes())
         var next = start + 1
         while next < limit {
             next = min(limit, next + min(next - start, Self.maxBatchRows))
             try deleteRows(upTo: next - 1)
-            if shouldStop(), try freePages() >= enoughPages { break }
+            if shouldStop(try (freePages() - freeBefore) * pageBytes) { break }
         }
         return next
     }

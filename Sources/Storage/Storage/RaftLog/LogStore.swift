@@ -74,9 +74,9 @@ package final class LogStore {
 
     /// The number of final rows whose checksum chain is verified at every start.
     package static let quickCheckRows: UInt64 = 512
-    /// The size of the WAL at which a checkpoint is due; see `LogCheckpointPolicy`.
+    /// The size of the WAL at which a checkpoint is due. Commits wait for a checkpoint, so it must be small.
     package static let checkpointBytes = Failpoint.limit(
-        "ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: LogCheckpointPolicy.preallocatedBytes)
+        "ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: 2 << 20)
     /// `VACUUM` rebuilds the log in memory and delays commits meanwhile, so a larger log keeps its free pages.
     private static let maxVacuumBytes = 16 << 20
     private let checkpointBytes: Int

@@ -17,8 +17,6 @@ final class SavedPages: Sendable {
     private let pageBytes: Int
     private let state = Mutex(State())
 
-    /// The file need not be durable, but writing it back all at once would delay the commits of the Raft log.
-    private static let pagesBetweenSyncs: UInt32 = 256
     private static let lastNumber = Atomic<Int>(0)
 
     init(in directory: String, pageBytes: Int) {
@@ -41,12 +39,7 @@ final class SavedPages: Sendable {
             }
             return (UInt32(state.slots.count), state.descriptor)
         }
-        if descriptor >= 0 {
-            try FileOperations.writeAll(page[...], to: descriptor, name: path)
-            guard !(slot + 1).isMultiple(of: Self.pagesBetweenSyncs) || fdatasync(descriptor) == 0 else {
-                throw FileOperations.makeError("cannot sync \(path)", errno)
-            }
-        }
+        if descriptor >= 0 { try FileOperations.writeAll(page[...], to: descriptor, name: path) }
         state.withLock { $0.slots[number] = slot }
     }
 

@@ -75,14 +75,14 @@ extension CopySource {
         self.init(size: file.size) { try file.read(at: Int($0), count: $1) }
     }
 
-    /// Writes all bytes to a new file, which is synced in small parts so that the Raft log's commits never wait for much of it.
+    /// Writes all bytes to a new file, and syncs it.
     ///
     /// - Parameter isCancelled: Is asked about once for each half millisecond of work.
     package func write(to path: String, isCancelled: () -> Bool = { false }) throws(StorageError) {
         let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw FileOperations.makeError("cannot create \(path)", errno) }
         defer { Glibc.close(file) }
-        let (chunkBytes, syncBytes) = (64 << 10, 1 << 20)
+        let chunkBytes = 64 << 10
         for offset in stride(from: 0, to: size, by: chunkBytes) {
             guard !isCancelled() else { throw .failed("the copy to \(path) was cancelled") }
             let bytes: [UInt8]
@@ -90,12 +90,8 @@ extension CopySource {
                 throw error as? StorageError ?? .failed("\(error)")
             }
             try FileOperations.writeAll(bytes[...], to: file, name: path)
-            let end = Int(offset) + bytes.count
-            guard end.isMultiple(of: syncBytes) || end == size else { continue }
-            guard fdatasync(file) == 0 else { throw FileOperations.makeError("cannot sync \(path)", errno) }
-            // The copy would displace the database from the kernel's cache.
-            posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED)
         }
+        guard fdatasync(file) == 0 else { throw FileOperations.makeError("cannot sync \(path)", errno) }
     }
 }
 

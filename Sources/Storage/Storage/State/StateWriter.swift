@@ -40,6 +40,7 @@ package final class StateWriter {
     private var openedLeases: StoredLeases?
 
     private let mvcc: MVCCWriter
+    private var sweep: RevisionSweep
     private var values: ValueLog
     private let insert: RowInserter
     private let upsert: RowInserter
@@ -107,6 +108,7 @@ package final class StateWriter {
         }
         values = try mapErrors { () throws(SQLiteError) in try ValueLog(connection) }
         mvcc = try mapErrors { () throws(SQLiteError) in try MVCCWriter(connection) }
+        sweep = try mapErrors { () throws(SQLiteError) in try RevisionSweep(connection) }
         insert = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "nodes", columns: 8) }
         upsert = try mapErrors { () throws(SQLiteError) in
             try RowInserter(
@@ -209,34 +211,34 @@ package final class StateWriter {
     ///
     /// - Parameters:
     ///   - revision: Caps the compaction revision, because a reader still needs the history from there on.
-    ///   - maxChanges: The number of changes to scan.
+    ///   - maxChanges: The number of changes to scan, and of rows to delete.
     ///   - shouldStop: Ends the step earlier. A change takes microseconds in the cache, and milliseconds on a cold disk.
     /// - Returns: False if nothing is left to do.
     package func compactStep(upTo revision: Int64 = .max, maxChanges: Int = 2000, shouldStop: () -> Bool = { false })
         throws(StorageError) -> Bool
     {
         let compacted = min(state.revisions.compacted, revision)
-        if mvcc.isSwept(compacted) { return false }
+        if isCompacted(upTo: compacted) { return false }
         try requireSpaceForBlockedCheckpoint()
         do {
-            let swept = try connection.transaction { () throws(SQLiteError) in
-                let swept = try mvcc.sweep(compacted, maxChanges: maxChanges, shouldStop: shouldStop)
+            var next = sweep
+            try connection.transaction { () throws(SQLiteError) in
+                try next.step(upTo: compacted, maxRows: maxChanges, shouldStop: shouldStop)
                 Failpoint.hit("tree.compact.before-commit")
-                return swept
             }
-            mvcc.didSweep(swept)
+            sweep = next
         } catch {
             connection.rollBack()
             throw StorageError(error)
         }
-        return !mvcc.isSwept(compacted)
+        return !isCompacted(upTo: compacted)
     }
 
     /// Whether `compactStep` has deleted all rows for a compaction at `revision`.
-    package func isCompacted(upTo revision: Int64) -> Bool { mvcc.isSwept(revision) }
+    package func isCompacted(upTo revision: Int64) -> Bool { sweep.revision >= revision }
 
     /// The rows that `compactStep` has deleted since the file was opened.
-    package var compactedRows: Int { mvcc.compactedRows }
+    package var compactedRows: Int { sweep.deletedRows }
 
     private func hashRemoved(by buffer: WriteBuffer) throws(StorageError) -> StateHash {
         var hash = StateHash()

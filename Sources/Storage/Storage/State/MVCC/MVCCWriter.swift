@@ -17,18 +17,12 @@ final class MVCCWriter {
     private let putLease: Statement
     private let deleteLease: Statement
     private let checkpoints: LeaseCheckpointRows
-    private let selectChangesAfter: Statement
-    private let deleteChange: Statement
-    private let deleteCompactedTombstone: Statement
-    private let saveSwept: Statement
 
     /// The pointers of the buffer being flushed, from its first change on, because their rows are not inserted yet.
     private var bufferPointers: [(depth: Int64, jump: Int64)] = []
     private var bufferStart: Int64 = 0
     /// Whether the `deleted` table had any row when this flush began.
     private var hasDeleted = true
-
-    private var swept: SweepProgress
 
     init(_ connection: Connection) throws(SQLiteError) {
         self.connection = connection
@@ -48,17 +42,6 @@ final class MVCCWriter {
         deleteTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ?")
         putLease = try connection.prepare("INSERT OR REPLACE INTO leases VALUES (?, ?)")
         deleteLease = try connection.prepare("DELETE FROM leases WHERE id = ?")
-        selectChangesAfter = try connection.prepare(
-            "SELECT change, revision, version, previous, CASE version WHEN 0 THEN key END FROM revisions WHERE change > ? ORDER BY change LIMIT ?"
-        )
-        deleteChange = try connection.prepare("DELETE FROM revisions WHERE change = ?")
-        deleteCompactedTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ? AND change = ?")
-        saveSwept = try connection.prepare("UPDATE state SET purged_revision = ?, purged_change = ?")
-        let row = try connection.prepare("SELECT purged_revision, purged_change FROM state")
-        swept =
-            try row.step()
-            ? SweepProgress(revision: row.integer(0), change: row.integer(1)) : SweepProgress(revision: 0, change: 0)
-        row.reset()
         stored = try MVCCReader(connection)
         checkpoints = try LeaseCheckpointRows(connection)
     }
@@ -223,86 +206,5 @@ final class MVCCWriter {
             rest -= part
         }
         return 0
-    }
-
-    // MARK: Compaction
-
-    /// The progress of deleting compacted rows.
-    struct SweepProgress {
-        /// The latest compaction revision that is completely swept.
-        fileprivate(set) var revision: Int64
-        /// The last change that is swept for a later compaction.
-        fileprivate(set) var change: Int64
-        /// The further progress through the changes of the compaction revision itself: that revision, and the last change.
-        fileprivate var reached: (compacted: Int64, change: Int64) = (0, 0)
-        /// The rows deleted since the file was opened.
-        fileprivate var deletedRows = 0
-
-        fileprivate init(revision: Int64, change: Int64) {
-            self.revision = revision
-            self.change = change
-        }
-    }
-
-    func isSwept(_ compacted: Int64) -> Bool { swept.revision >= compacted }
-
-    /// Deletes rows that compaction at `compacted` has made invisible: states superseded at or before that revision, and earlier
-    /// deletions. A deletion at that revision stays until the next compaction, for watches that start there.
-    ///
-    /// - Parameters:
-    ///   - maxChanges: The number of changes to scan.
-    ///   - shouldStop: Is asked after every few changes.
-    /// - Returns: The progress to pass to `didSweep` after the commit.
-    func sweep(_ compacted: Int64, maxChanges: Int, shouldStop: () -> Bool) throws(SQLiteError) -> SweepProgress {
-        var (next, remaining) = (swept, maxChanges)
-        repeat {
-            next = try sweep(compacted, after: next, maxChanges: min(remaining, Self.changesPerSweepBatch))
-            remaining -= Self.changesPerSweepBatch
-        } while remaining > 0 && next.revision < compacted && !shouldStop()
-        try saveSwept.bind(1, next.revision)
-        try saveSwept.bind(2, next.change)
-        try saveSwept.run()
-        return next
-    }
-
-    private static let changesPerSweepBatch = 16
-
-    private func sweep(_ compacted: Int64, after swept: SweepProgress, maxChanges: Int) throws(SQLiteError) -> SweepProgress {
-        var rows: [(change: Int64, revision: Int64, version: Int64, previous: Int64, key: [UInt8])] = []
-        try selectChangesAfter.bind(
-            1, swept.reached.compacted == compacted ? max(swept.reached.change, swept.change) : swept.change)
-        try selectChangesAfter.bind(2, Int64(maxChanges))
-        while try selectChangesAfter.step() {
-            rows.append(
-                (
-                    selectChangesAfter.integer(0), selectChangesAfter.integer(1), selectChangesAfter.integer(2),
-                    selectChangesAfter.integer(3), selectChangesAfter.bytes(4)
-                ))
-        }
-        var next = swept
-        for row in rows where row.revision <= compacted {
-            if row.previous != 0 { next.deletedRows += try remove(row.previous) }
-            next.reached = (compacted, row.change)
-            guard row.revision < compacted else { continue }
-            next.change = row.change
-            guard row.version == 0 else { continue }
-            next.deletedRows += try remove(row.change)
-            try deleteCompactedTombstone.bind(1, blob: row.key)
-            try deleteCompactedTombstone.bind(2, row.change)
-            try deleteCompactedTombstone.run()
-        }
-        if rows.count < maxChanges || (rows.last?.revision ?? 0) > compacted { next.revision = compacted }
-        return next
-    }
-
-    func didSweep(_ swept: SweepProgress) { self.swept = swept }
-
-    var compactedRows: Int { swept.deletedRows }
-
-    /// - Returns: The number of deleted rows.
-    private func remove(_ change: Int64) throws(SQLiteError) -> Int {
-        try deleteChange.bind(1, change)
-        try deleteChange.run()
-        return connection.changes
     }
 }
