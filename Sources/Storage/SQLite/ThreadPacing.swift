@@ -12,7 +12,9 @@ package enum ThreadPacing {
         init(_ run: @escaping () -> Void) { self.run = run }
     }
 
-    package static func run<Value, Failure>(pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure) -> Value {
+    package static func run<Value, Failure>(pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure)
+        -> Value
+    {
         let (previous, context) = (etclite_thread_pacer().pointee, Unmanaged.passRetained(Pause(pause)))
         etclite_thread_pacer().pointee = etclite_pacer(
             pause: { if let context = $0 { Unmanaged<Pause>.fromOpaque(context).takeUnretainedValue().run() } },

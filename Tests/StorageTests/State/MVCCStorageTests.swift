@@ -255,6 +255,31 @@ struct MVCCStorageTests {
         #expect(writer.compactedRows == 199 && writer.isCompacted(upTo: 201))
     }
 
+    @Test func compactionWritesEachPageAboutOnce() throws {
+        let store = try MVCCFixture(path)
+        for number in Array(0..<2000) + (0..<2000).map({ $0 * 617 % 2000 }) {
+            try store.apply(.operation(.put(PutRequest(key: Array("\(number)".utf8), value: Array(repeating: 1, count: 200)))))
+        }
+        try store.apply(.compact(revision: 4001))
+        try store.fixture.flush()
+        let writer = store.fixture.store
+        let bytes = try writer.measureWrittenBytes { () throws(StorageError) in while try writer.compactStep(maxChanges: 100) {} }
+        #expect(writer.compactedRows == 2000 && (1..<400).contains(bytes / 4096), "\(bytes / 4096) pages")
+    }
+
+    @Test func pacedThreadPausesInFlushesCheckpointsAndCopies() throws {
+        let store = try MVCCFixture(path)
+        func countPauses(_ body: () throws -> Void) throws -> Int {
+            var count = 0
+            try FileOperations.paced(by: { count += 1 }, body)
+            return count
+        }
+        try store.apply(.operation(.put(PutRequest(key: [1], value: Array(repeating: 1, count: 4 << 20)))))
+        #expect((5...7).contains(try countPauses { try store.fixture.flush() }))
+        #expect((5...7).contains(try countPauses { _ = try store.fixture.store.checkpointIfDue(force: true) }))
+        #expect(try countPauses { try FileOperations.copy(path, to: path + ".copy") } == 5)
+    }
+
     @Test("The SQL views show keys, history and leases")
     func sqlViewsShowKeysHistoryAndLeases() throws {
         let store = try MVCCFixture(path)

@@ -6,6 +6,7 @@
 struct LogCompactionPace {
     private static let stepNanoseconds: Int64 = 5_000_000
     private static let minStepBytes = 128 << 10
+    private static let idleStepBytes = 1 << 20
 
     private var notBefore = Int64.min
     /// The bytes appended since the running compaction began and since its last step, and those that the next step must free.
@@ -22,7 +23,8 @@ struct LogCompactionPace {
     func delay(at now: Int64) -> Int64 { debt > 0 || now >= notBefore ? 0 : notBefore - now }
 
     func endsStep(freedBytes: Int, nanoseconds: Int64, isLogIdle: Bool) -> Bool {
-        freedBytes >= debt && (nanoseconds >= Self.stepNanoseconds || !isLogIdle && freedBytes >= max(2 * recent, Self.minStepBytes))
+        let maxBytes = max(2 * recent, isLogIdle ? Self.idleStepBytes : Self.minStepBytes)
+        return freedBytes >= debt && (nanoseconds >= Self.stepNanoseconds || freedBytes >= maxBytes)
     }
 
     /// - Parameter next: The earliest time of the next step.

@@ -141,15 +141,18 @@ final class LogWriter: @unchecked Sendable {
             guard try retryingWhileStalled({ () throws(StorageError) in try lockFiles.require() }) else { return false }
         }
         if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
+        let isIdleStep = isStepDue && WritePacer.rule.withLockedValue { $0.isLogIdle(at: now) }
         if isStepDue {
             let start = WallClock.monotonic
-            let isIdle = WritePacer.rule.withLockedValue { $0.isLogIdle(at: start) }
-            let hasMore = try compactStep { pace.endsStep(freedBytes: $0, nanoseconds: WallClock.monotonic - start, isLogIdle: isIdle) }
-            // This thread cannot sleep, and its steps delay commits without making them slow.
-            pace.recordStep(next: WallClock.monotonic + (isIdle ? 0 : PacingRule.intervals.upperBound), isLast: !hasMore)
+            let hasMore = try compactStep {
+                pace.endsStep(freedBytes: $0, nanoseconds: WallClock.monotonic - start, isLogIdle: isIdleStep)
+            }
+            // This thread cannot sleep, and its steps delay commits without counting as slow ones, so they get the lowest rate.
+            pace.recordStep(next: WallClock.monotonic + PacingRule.intervals.upperBound, isLast: !hasMore)
         }
         // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
-        do { try store.checkpointIfDue() } catch .diskFull {} catch { throw error }
+        // The scattered pages of idle steps must not pile up for the first checkpoint under load.
+        do { try store.checkpointIfDue(early: isIdleStep) } catch .diskFull {} catch { throw error }
         if mustInspect {
             // Earlier than the timeout of the inbox, so that an idle thread inspects each time it wakes.
             nextInspection = now + Int64(WriteRetry.inspectionMilliseconds) * 900_000

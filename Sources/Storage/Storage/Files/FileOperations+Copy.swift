@@ -71,7 +71,9 @@ extension FileOperations {
     }
 
     /// Runs `body` with `ThreadPacing`, which covers SQLite's writes and `writeAll`.
-    package static func paced<Value, Failure>(by pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure) -> Value {
+    package static func paced<Value, Failure>(by pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure)
+        -> Value
+    {
         try ThreadPacing.run(pause: pause, body)
     }
 
@@ -86,7 +88,9 @@ extension FileOperations {
             }
             remaining = remaining.dropFirst(count)
         }
-        guard ThreadPacing.isActive, (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes) else { return }
+        guard ThreadPacing.isActive, (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes) else {
+            return
+        }
         guard fdatasync(descriptor) == 0 else { throw makeError("cannot sync \(name)", errno) }
         // A copy would displace the database from the kernel's cache.
         posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)

@@ -147,8 +147,7 @@ final class SegmentWriter {
         return times
     }
 
-    /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order. The
-    /// rows may also be so many that syncing them at once would delay the Raft log.
+    /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order.
     private func prepareForLargeDeletion() throws(StorageError) {
         guard !hasKeyIndex else { return }
         try mapErrors { () throws(SQLiteError) in try connection.execute(Segment.keyIndexSQL) }

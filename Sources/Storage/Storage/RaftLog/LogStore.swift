@@ -344,11 +344,12 @@ package final class LogStore {
 
     /// Runs a passive checkpoint if one is due. The owner calls this while no commit is waiting. If a reader blocks the
     /// checkpoint, the WAL keeps growing, and the owner must bound that.
-    package func checkpointIfDue() throws(StorageError) {
+    package func checkpointIfDue(early: Bool = false) throws(StorageError) {
         try limitWALFile()
         let walEnd = connection.walEnd?.position
         if let walEnd { prefetcher?.advance(to: walEnd, of: connection) }
-        guard backlog.isDue(frames.frames, wal: walEnd, every: checkpointFrames) else { return }
+        guard backlog.isDue(frames.frames, wal: walEnd, every: checkpointFrames) || early && frames.frames < checkpointFrames
+        else { return }
         Failpoint.hit("log.checkpoint.begin")
         try checkpoint(.passive)
         Failpoint.hit("log.checkpoint.end")

@@ -50,7 +50,8 @@ struct RevisionSweep {
     ///
     /// - Parameter shouldStop: Is asked after every few rows.
     mutating func step(upTo compacted: Int64, maxRows: Int, shouldStop: () -> Bool) throws(SQLiteError) {
-        var round = round.take().flatMap { $0.compacted <= compacted ? $0 : nil }
+        var round =
+            round.take().flatMap { $0.compacted <= compacted ? $0 : nil }
             ?? Round(compacted: compacted, scanned: change, passed: change)
         if !round.isDeleting { try scan(&round, maxRows: maxRows, shouldStop) }
         if round.isDeleting { try delete(&round.rows, maxRows: maxRows, shouldStop) }
