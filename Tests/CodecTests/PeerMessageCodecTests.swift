@@ -65,11 +65,7 @@ struct PeerMessageCodecTests {
                 "0120" + endpoints + "01" + "02" + "01" + payloadHex
             ),
             (.forwarded(from: from, to: to, term: 1, number: 2), "0121" + endpoints + "01" + "02"),
-            (
-                .outcomeRequest(from: from, to: to, term: 1, requests: [2, 3]),
-                "0122" + endpoints + "01" + "02" + "0200000000000000" + "0300000000000000"
-            ),
-            (.outcome(from: from, to: to, term: 1, request: 2, .diskFull), "0123" + endpoints + "01" + "0200000000000000" + "04"),
+            (.denied(from: from, to: to, term: 1, request: 2), "0123" + endpoints + "01" + "0200000000000000"),
         ])
     func encodingMatchesGoldenBytes(message: PeerMessage, text: String) {
         let bytes = Self.bytes(of: message)
@@ -172,16 +168,11 @@ enum RandomMessages {
         let from = MemberID(number(&generator))
         let to = MemberID(number(&generator))
         let term = Term(number(&generator))
-        switch Int.random(in: 0..<10, using: &generator) {
+        switch Int.random(in: 0..<9, using: &generator) {
         case 0:
             let payloads = (0..<Int.random(in: 0...5, using: &generator)).map { _ in payload(&generator) }
             return .forward(from: from, to: to, term: term, number: number(&generator), payloads: payloads)
-        case 8:
-            let requests = (0..<Int.random(in: 0...5, using: &generator)).map { _ in number(&generator) }
-            return .outcomeRequest(from: from, to: to, term: term, requests: requests)
-        case 9:
-            let outcome = RequestOutcomeTests.all.randomElement(using: &generator) ?? .denied
-            return .outcome(from: from, to: to, term: term, request: number(&generator), outcome)
+        case 8: return .denied(from: from, to: to, term: term, request: number(&generator))
         case 1: return .forwarded(from: from, to: to, term: term, number: number(&generator))
         case 2, 3:
             let previous = LogPosition(index: Index(number(&generator) >> 1), term: Term(number(&generator)))

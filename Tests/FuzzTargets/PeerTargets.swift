@@ -142,21 +142,13 @@ private enum PeerSeeds {
     static var messages: [PeerMessage] {
         let position = LogPosition(index: 4, term: 2)
         let entry = EntryHeader(position: LogPosition(index: 5, term: 2), change: .addVoter(from))
-        var tree = KeyTree(table: MemoryNodeTable(), index: 0)
-        let outcomes: [RequestOutcome] = [Command.Operation.set, .set, .create].map { operation in
-            switch tree.apply(Command(operation, TreePath("/a")), at: 1, watched: WatchedPaths()) {
-            case .success(let event): .event(event)
-            case .failure(let error): .rejected(error, index: 2)
-            }
-        }
         let others: [PeerMessage] = [
             raft(.vote(last: position, isTransfer: true)), raft(.appendRefused(previous: 3, hint: position)),
             raft(.readIndexReply(context: 1, index: 4)), raft(.append(previous: position, entries: [entry], commit: 4), [.empty]),
-            .outcomeRequest(from: from, to: to, term: 2, requests: [1]),
+            .denied(from: from, to: to, term: 2, request: 1),
             .leaseResponse(from: from, to: to, term: 2, number: 1, .alive(granted: 9, remaining: 3)),
         ]
-        return others + outcomes.map { .outcome(from: from, to: to, term: 2, request: 1, $0) }
-            + entries.map { .forward(from: from, to: to, term: 2, number: 1, payloads: $0) }
+        return others + entries.map { .forward(from: from, to: to, term: 2, number: 1, payloads: $0) }
     }
 
     private static var entries: [[EntryPayload]] {

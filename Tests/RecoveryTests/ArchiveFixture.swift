@@ -115,8 +115,9 @@ struct ArchivingMember {
             try apply(upTo: end)
             if bases.contains(end) {
                 let name = HistoryFile(.base(index: UInt64(end)), member: identity.member).name
-                _ = try BackupFile.make(
-                    stateDatabase: directory.stateDatabase, identity: identity, to: directory.history + "/" + name)
+                try PreparedCopy(
+                    .base, of: directory.stateDatabase, identity: identity, at: directory.history + "/" + name
+                ).save()
             }
             guard end == crashAfter else { continue }
             try FileOperations.copy(directory.stateDatabase, to: path + "/before")

@@ -41,8 +41,9 @@ struct HiddenSchemaTests {
         let member = try MemberFixture(scratch("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
         let (directory, cluster) = (member.directory, MemberFixture.identity.cluster)
         _ = try Backup.make(of: member.path, to: scratch("backup"))
-        _ = try SnapshotFile.make(
-            stateDatabase: directory.stateDatabase, log: directory.log, cluster: cluster, to: scratch("snapshot"))
+        try PreparedCopy(
+            .snapshot(log: directory.log), of: directory.stateDatabase, identity: MemberFixture.identity, at: scratch("snapshot")
+        ).save()
         for file in [scratch("backup"), scratch("snapshot"), directory.stateDatabase, directory.log] { try forge(file, sql) }
         func failure(_ body: () throws -> Void) -> String? {
             do { try body() } catch { return "\(error)" }

@@ -172,9 +172,10 @@ struct MVCCCorruptionDetectionTests {
         let tree = try StateWriter(directory.stateDatabase, historyEvents: 1000)
         var slices = 0
         repeat {
-            _ = try BackupFile.make(
-                stateDatabase: directory.stateDatabase, identity: Identity(member: .none, cluster: .none, origin: "test"),
-                to: scratch("backup\(slices)"))
+            try PreparedCopy(
+                .base, of: directory.stateDatabase, identity: Identity(member: .none, cluster: .none, origin: "test"),
+                at: scratch("backup\(slices)")
+            ).save()
             slices += 1
         } while try tree.compactStep(maxChanges: 1)
         try tree.close()

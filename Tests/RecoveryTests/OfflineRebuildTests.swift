@@ -29,7 +29,7 @@ struct OfflineRebuildTests {
     @Test func divergedMemberIsNeitherBackedUpNorExported() throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"))
-        try DivergenceMarker.create(in: sample.directory)
+        try MarkerFile.diverged.create(in: sample.directory)
         let errors = [
             #expect(throws: RecoveryError.self) { _ = try Backup.make(of: sample.path, to: scratch("backup")) },
             #expect(throws: RecoveryError.self) { _ = try Backup.make(ofStateIn: sample.path, to: scratch("backup")) },
@@ -42,7 +42,7 @@ struct OfflineRebuildTests {
     @Test func divergedMemberFailsCheckAndStaysMarkedInItsCopies() throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"))
-        try DivergenceMarker.create(in: sample.directory)
+        try MarkerFile.diverged.create(in: sample.directory)
         _ = try Compaction.run(sample.path, into: scratch("compacted"))
         _ = try Replay().run(sample.path, into: scratch("replayed"))
         for name in ["d", "compacted", "replayed"] {
@@ -68,10 +68,11 @@ struct OfflineRebuildTests {
         #expect(try connection.integer("SELECT count(*) FROM keys") == Int64(sample.model.table.count))
         // Bytes 18 and 19 are 1 if the file is not in WAL mode (sqlite.org/fileformat2.html#the_database_header).
         #expect(try #require(FileManager.default.contents(atPath: scratch("b")))[18...19] == Data([1, 1]))
-        let hot = try BackupFile.make(
-            stateDatabase: sample.directory.stateDatabase,
+        let hot = try PreparedCopy(
+            .base, of: sample.directory.stateDatabase,
             identity: Identity(member: manifest.member, cluster: manifest.cluster, origin: ""),
-            to: scratch("hot"))
+            at: scratch("hot")
+        ).save()
         #expect(hot.applied.index == 260)
         #expect(try #require(FileManager.default.contents(atPath: scratch("hot")))[18...19] == Data([1, 1]))
         #expect(throws: RecoveryError.self) { try Backup.make(of: sample.path, to: scratch("b")) }

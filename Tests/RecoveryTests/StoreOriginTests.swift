@@ -96,8 +96,10 @@ struct StoreOriginTests {
             return new.stateDatabase
         case .snapshot:
             let (file, cluster) = (scratch("snapshot"), MemberFixture.identity.cluster)
-            _ = try SnapshotFile.make(
-                stateDatabase: source.directory.stateDatabase, log: source.directory.log, cluster: cluster, to: file)
+            try PreparedCopy(
+                .snapshot(log: source.directory.log), of: source.directory.stateDatabase, identity: MemberFixture.identity,
+                at: file
+            ).save()
             _ = try SnapshotFile.verify(file, cluster: cluster)
             try FileOperations.makeDirectories(new.member)
             try SnapshotInstall.stage(file, in: new)

@@ -39,7 +39,7 @@ struct UncommittedTailTests {
 
     @Test func historyEndsAtCommitIndex() throws {
         let view = try StoreView(deposedLeader().path)
-        #expect(view.uncommittedTail == tail && view.changes(in: .v3).windows.last?.end.index == 5)
+        #expect(view.uncommittedTail == tail && view.changes.windows.last?.end.index == 5)
         #expect(try view.index(at: .time(.max - 1), in: .v3) == 5)
         #expect(throws: HistoryError.self) { try view.index(at: .index(6), in: .v3) }
     }

@@ -12,11 +12,10 @@ extension TreePath: ExpressibleByStringLiteral {
 
 /// A host that records the replica's requests. The test supplies their results, and no timer fires by itself.
 final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNetwork {
-    final class Handle: RunningCopy {
+    final class Handle: Cancellable {
         private(set) var isCancelled = false
 
         func cancel() { isCancelled = true }
-        func stopThrottling() {}
     }
 
     var monotonic: Int64 = 1_000_000_000
@@ -120,10 +119,10 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var divergenceMarker: String { "diverged" }
     var stateBytes: Int { 0 }
     var maxSnapshotBytes: UInt64?
-    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
-        -> any RunningCopy
+    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any Cancellable
     { Handle() }
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
         Handle()
     }
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {}

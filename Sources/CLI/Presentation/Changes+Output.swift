@@ -47,16 +47,13 @@ extension KeyChange {
     /// The user and the client's address, such as `alice from 10.0.0.7`.
     package var author: String {
         let address = SafeText.escaped(client)
-        guard let user else { return !client.isEmpty ? address : index == 0 ? "-" : "the cluster" }
+        guard let user else { return client.isEmpty ? "the cluster" : address }
         return SafeText.escaped(user) + (client.isEmpty ? "" : " from " + address)
     }
 
     /// One line with the time, index, revision, author, action, key and values. A diff follows if a value is long.
     package var text: String {
-        let columns =
-            [TimeText.precise(time)] + (index == 0 ? [] : ["index \(index)"]) + [
-                "@\(revision)", author, action.name, KeyFormat.format(key),
-            ]
+        let columns = [TimeText.precise(time), "index \(index)", "@\(revision)", author, action.name, KeyFormat.format(key)]
         return Transition(from: before, to: after).text(heading: columns.joined(separator: "  "))
     }
 
@@ -65,7 +62,7 @@ extension KeyChange {
     fileprivate func jsonFields(before: KeyState?) -> [JSONField] {
         func json(_ state: KeyState?) -> JSONValue { state.map { JSONValue(fields: $0.jsonFields(in: space)) } ?? .null }
         var fields: [JSONField] = [
-            ("api", JSONValue(space.name)), ("index", index == 0 ? nil : JSONValue(index)), ("revision", JSONValue(revision)),
+            ("api", JSONValue(space.name)), ("index", JSONValue(index)), ("revision", JSONValue(revision)),
             ("time", TimeText.json(time)),
         ]
         if let user { fields += JSONValue.fields("user", bytes: user) }

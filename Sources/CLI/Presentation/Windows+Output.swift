@@ -49,9 +49,9 @@ extension UnclearTime {
             case .pastEnd: "that time is long after the last entry of this source, which may lack later changes"
             case .clocksDiffer: "that time is ambiguous, because this host's clock differs from the cluster's"
             }
-        let names = choices.map { areRevisions ? "@\($0)" : "index \($0)" }.joined(separator: " or ")
+        let names = choices.map { "index \($0)" }.joined(separator: " or ")
         return problem + (choices.isEmpty ? "" : ". It may mean \(names)")
-            + "; run the history command without a time, and name \(areRevisions ? "a revision" : "an index") instead"
+            + "; run the history command without a time, and name an index instead"
     }
 }
 

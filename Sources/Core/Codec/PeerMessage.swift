@@ -9,11 +9,8 @@ package enum PeerMessage: Equatable, Sendable {
     case forward(from: MemberID, to: MemberID, term: Term, number: UInt64, payloads: [EntryPayload])
     /// The leader of `term` has appended, or permanently rejected, all forwards up to `number`.
     case forwarded(from: MemberID, to: MemberID, term: Term, number: UInt64)
-    /// Asks the leader to report the outcomes of these requests, which are about to be forwarded. The sender cannot apply them
-    /// itself because its disk is full. This message and `outcome` are sent only to peers whose handshake announces support.
-    case outcomeRequest(from: MemberID, to: MemberID, term: Term, requests: [UInt64])
-    /// The outcome of one such request.
-    case outcome(from: MemberID, to: MemberID, term: Term, request: UInt64, RequestOutcome)
+    /// The leader's access policy has kept a forwarded request out of the log.
+    case denied(from: MemberID, to: MemberID, term: Term, request: UInt64)
     /// Requests a lease's remaining TTL, which only the leader knows. If `renews` is set, the lease is renewed first. This
     /// message and `leaseResponse` are sent only to peers whose handshake announces support for leases.
     case leaseRequest(from: MemberID, to: MemberID, term: Term, number: UInt64, lease: Int64, renews: Bool)
@@ -25,8 +22,7 @@ package enum PeerMessage: Equatable, Sendable {
         switch self {
         case .raft(let message, _): message.to
         case .stateReport(_, let to, _): to
-        case .forward(_, let to, _, _, _), .forwarded(_, let to, _, _), .outcomeRequest(_, let to, _, _),
-            .outcome(_, let to, _, _, _),
+        case .forward(_, let to, _, _, _), .forwarded(_, let to, _, _), .denied(_, let to, _, _),
             .leaseRequest(_, let to, _, _, _, _), .leaseResponse(_, let to, _, _, _):
             to
         }
@@ -36,8 +32,7 @@ package enum PeerMessage: Equatable, Sendable {
         switch self {
         case .raft(let message, _): message.from
         case .stateReport(let from, _, _): from
-        case .forward(let from, _, _, _, _), .forwarded(let from, _, _, _), .outcomeRequest(let from, _, _, _),
-            .outcome(let from, _, _, _, _),
+        case .forward(let from, _, _, _, _), .forwarded(let from, _, _, _), .denied(let from, _, _, _),
             .leaseRequest(let from, _, _, _, _, _), .leaseResponse(let from, _, _, _, _):
             from
         }

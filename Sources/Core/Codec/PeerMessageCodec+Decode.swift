@@ -26,17 +26,7 @@ extension PeerMessageCodec {
         case .forwarded:
             guard let number = reader.readVarint() else { return nil }
             return .forwarded(from: from, to: to, term: term, number: number)
-        case .outcomeRequest:
-            guard let count = readCount(from: &reader, minBytes: 8) else { return nil }
-            var requests: [UInt64] = []
-            for _ in 0..<count {
-                guard let request = reader.readWord() else { return nil }
-                requests.append(request)
-            }
-            return .outcomeRequest(from: from, to: to, term: term, requests: requests)
-        case .outcome:
-            guard let request = reader.readWord(), let outcome = RequestOutcomeCodec.decode(from: &reader) else { return nil }
-            return .outcome(from: from, to: to, term: term, request: request, outcome)
+        case .denied: return reader.readWord().map { .denied(from: from, to: to, term: term, request: $0) }
         case .leaseRequest:
             guard let number = reader.readWord(), let lease = reader.readWord(), let renews = readBool(from: &reader) else {
                 return nil
@@ -88,7 +78,7 @@ extension PeerMessageCodec {
         case .timeoutNow: return .timeoutNow
         case .stateReport: return nil
         case .snapshotInstalled: return readPosition(from: &reader).map { .snapshotInstalled($0) }
-        case .append, .forward, .forwarded, .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: return nil
+        case .append, .forward, .forwarded, .denied, .leaseRequest, .leaseResponse: return nil
         }
     }
 

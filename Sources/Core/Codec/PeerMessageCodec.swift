@@ -28,8 +28,7 @@ package enum PeerMessageCodec {
         case snapshotInstalled = 13
         case forward = 32
         case forwarded = 33
-        case outcomeRequest = 34
-        case outcome = 35
+        case denied = 35
         case leaseRequest = 36
         case leaseResponse = 37
         case stateReport = 38
@@ -52,10 +51,8 @@ package enum PeerMessageCodec {
         switch message {
         case .raft(_, let payloads): payloads.reduce(maxMessageOverhead) { $0 + $1.size + maxEntryOverhead }
         case .forward(_, _, _, _, let payloads): payloads.reduce(maxMessageOverhead) { $0 + $1.size + maxEntryOverhead }
-        case .forwarded, .leaseRequest, .leaseResponse: maxMessageOverhead
+        case .forwarded, .denied, .leaseRequest, .leaseResponse: maxMessageOverhead
         case .stateReport(_, _, let report): maxMessageOverhead + StateReportCodec.size(of: report)
-        case .outcomeRequest(_, _, _, let requests): maxMessageOverhead + 8 * requests.count
-        case .outcome(_, _, _, _, let outcome): maxMessageOverhead + RequestOutcomeCodec.maxSize(of: outcome)
         }
     }
 
@@ -69,8 +66,7 @@ package enum PeerMessageCodec {
             return payloads.isEmpty
         case .stateReport(_, _, let report): return report.digests.count <= StateReport.maxDigests
         case .forward(_, _, _, _, let payloads): return payloads.count <= maxEntries
-        case .outcomeRequest(_, _, _, let requests): return requests.count <= maxEntries
-        case .forwarded, .outcome, .leaseRequest, .leaseResponse: return true
+        case .forwarded, .denied, .leaseRequest, .leaseResponse: return true
         }
     }
 
@@ -94,16 +90,10 @@ package enum PeerMessageCodec {
             begin(.forwarded, from: from, to: to, into: &writer)
             writer.writeVarint(term.value)
             writer.writeVarint(number)
-        case .outcomeRequest(let from, let to, let term, let requests):
-            begin(.outcomeRequest, from: from, to: to, into: &writer)
-            writer.writeVarint(term.value)
-            writer.writeVarint(UInt64(requests.count))
-            for request in requests { writer.write(request) }
-        case .outcome(let from, let to, let term, let request, let outcome):
-            begin(.outcome, from: from, to: to, into: &writer)
+        case .denied(let from, let to, let term, let request):
+            begin(.denied, from: from, to: to, into: &writer)
             writer.writeVarint(term.value)
             writer.write(request)
-            RequestOutcomeCodec.encode(outcome, into: &writer)
         case .leaseRequest(let from, let to, let term, let number, let lease, let renews):
             begin(.leaseRequest, from: from, to: to, into: &writer)
             writer.writeVarint(term.value)

@@ -20,8 +20,6 @@ package struct UnclearTime: Equatable, Codable, Sendable {
     package let reason: Reason
     /// Log indexes in ascending order.
     package let choices: [UInt64]
-    /// Whether `choices` are revisions instead, as in a backup.
-    package var areRevisions = false
 
     package init(_ reason: Reason, choices: [UInt64]) { (self.reason, self.choices) = (reason, choices) }
 }

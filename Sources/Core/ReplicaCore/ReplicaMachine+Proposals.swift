@@ -113,7 +113,7 @@ extension ReplicaMachine {
             let finding = comparison.receive(report, from: from, in: core.configuration, at: now)
             if let finding { effects.findings.append(finding) }
         // Handled by the runtime.
-        case .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: break
+        case .denied, .leaseRequest, .leaseResponse: break
         }
     }
 

@@ -30,18 +30,18 @@ package enum Backup {
         }
     }
 
-    /// Verifies a backup against its manifest, and returns the manifest and the latest revision.
-    package static func inspect(of file: String) throws(RecoveryError) -> (manifest: BackupManifest, revision: Int64) {
+    /// Verifies a backup against its manifest.
+    package static func inspect(of file: String) throws(RecoveryError) -> BackupManifest {
         try ReadOnlyOpen.validateBackupFile(file)
-        return try mappingStorageErrors { () throws(StorageError) in try BackupFile.inspect(at: file) }
+        return try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
     }
 
     /// A backup does not carry the divergence marker, so a restore would serve the wrong state as healthy.
     private static func requireNotDiverged(_ directory: DataDirectory) throws(RecoveryError) {
-        guard DivergenceMarker.exists(in: directory) else { return }
+        guard MarkerFile.diverged.exists(in: directory) else { return }
         throw .rejected(
             "the state in \(directory.path) differs from the majority's; back up another member, "
-                + "or remove \(DivergenceMarker.path(in: directory)) to accept this state")
+                + "or remove \(MarkerFile.diverged.path(in: directory)) to accept this state")
     }
 }
 

@@ -50,8 +50,7 @@ package enum Compaction {
                 progress?("syncing \(new)", 0, nil)
                 try LogCopy.shrink(target.log)
                 try HistoryDirectory(of: directory, cluster: source.log.identity.cluster).copy(to: target.history)
-                try DivergenceMarker.carryOver(from: directory, to: target)
-                try ForceMarker.carryOver(from: directory, to: target)
+                try MarkerFile.carryOver(from: directory, to: target)
                 return state
             }, beforeRename: { Failpoint.hit("compact.before-rename") })
         return Report(

@@ -31,7 +31,7 @@ package enum EtcdExport {
                 manifest = try Backup.make(of: source, to: backup, progress: progress, onOmittedTail: { omittedTail = $0 })
             } else {
                 progress?("verifying the backup", 0, nil)
-                (backup, manifest) = (source, try Backup.inspect(of: source).manifest)
+                (backup, manifest) = (source, try Backup.inspect(of: source))
             }
             let staged = workDirectory + "/snapshot.db"
             let (revision, summary, notices) = try mappingStorageErrors { () throws(StorageError) in

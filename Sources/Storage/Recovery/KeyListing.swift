@@ -18,7 +18,7 @@ package struct KeyListing {
     package var index: UInt64 {
         get throws(RecoveryError) {
             try mappingHistoryErrors { () throws(HistoryError) in
-                try view.changes(in: .v2).position(at: view.index(at: moment, in: .v2)).keysIndex
+                try view.changes.position(at: view.index(at: moment, in: .v2)).keysIndex
             }
         }
     }

@@ -152,7 +152,7 @@ private struct Source {
         // The history is opened after the log, so it has the entries that a server has compacted meanwhile.
         do throws(RecoveryError) {
             let view = try StoreView(path, timeline: timeline, progress: progress)
-            let end = view.lastIndex(in: .v3)
+            let end = view.lastIndex
             (recorded, lastIndex) = (view.recorded, max(lastIndex, end))
             windows = (recorded?.windows ?? []).filter { $0.start.index < min($0.end.index, end) }
                 .map { $0.start.index...min($0.end.index, end) }

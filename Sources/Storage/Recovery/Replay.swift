@@ -61,8 +61,7 @@ package struct Replay: Sendable {
         identity.origin += "; replayed up to \(applied)"
         try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
         try ReadOnlyOpen.requireStopped(directory)
-        try DivergenceMarker.carryOver(from: directory, to: target)
-        try ForceMarker.carryOver(from: directory, to: target)
+        try MarkerFile.carryOver(from: directory, to: target)
         return Report(
             directory: name, replay: replayed, identity: identity,
             uncommittedTail: UncommittedTail(committed: applied, last: last),

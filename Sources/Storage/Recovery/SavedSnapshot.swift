@@ -1,6 +1,5 @@
 import Codec
 import EtcdFormats
-import History
 import MVCC
 import Storage
 
@@ -54,9 +53,9 @@ package struct SavedSnapshot {
     package func status() throws(RecoveryError) -> Status {
         defer { withExtendedLifetime(scratch) {} }
         guard SnapshotSummary.isEtcdSnapshot(path) else {
-            let (manifest, revision) = try Backup.inspect(of: path)
+            let manifest = try Backup.inspect(of: path)
             return Status(
-                hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: revision, keys: manifest.keys,
+                hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: manifest.revision, keys: manifest.keys,
                 bytes: FileOperations.size(path) ?? 0)
         }
         let found = try readingEtcdFile { () throws(EtcdFormatError) in try SnapshotSummary(path) }
@@ -75,21 +74,14 @@ package struct SavedSnapshot {
                 try readingEtcdFile { () throws(EtcdFormatError) in try history.value(at: revision) }
             }
         }
-        let view = try StoreView(path)
-        guard view.kind == .backup else { throw .rejected("\(path) is a directory; name a snapshot, or \(path)/member/snap/db") }
+        guard !FileOperations.isDirectory(path) else {
+            throw .rejected("\(path) is a directory; name a snapshot, or \(path)/member/snap/db")
+        }
+        _ = try Backup.inspect(of: path)
         let store = try mappingStorageErrors { () throws(StorageError) in try BackupRevisions(backup: path) }
         return try hash(revision, latest: store.latestRevision, compacted: store.compacted) { revision throws(RecoveryError) in
             var sum = KeyValueHash(revision: revision)
-            try mappingHistoryErrors { () throws(HistoryError) in
-                try view.scan(KeySelection(.v3, prefix: []), at: UInt64(revision)) { key, state in
-                    sum.add(
-                        KeyValue(
-                            key: key, value: state.value, created: state.created, modified: state.modified,
-                            version: state.version,
-                            lease: state.lease))
-                    return .next
-                }
-            }
+            try mappingStorageErrors { () throws(StorageError) in try store.forEachKey(at: revision) { sum.add($0) } }
             return sum.value
         }
     }

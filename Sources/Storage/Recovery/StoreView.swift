@@ -24,8 +24,7 @@ package final class StoreView {
     package let kind: Kind
     /// Whether a server had the directory open.
     package let isRunning: Bool
-    private let store: RecordedStore?
-    private let states: (v2: PastStates, v3: PastStates)
+    private let store: RecordedStore
     private let isDiverged: Bool
 
     /// A backup is verified in full first.
@@ -41,35 +40,27 @@ package final class StoreView {
         isDiverged = kind == .directory && DamageMarker(in: directory).isDiverged
         guard kind != .backup else {
             _ = try Backup.inspect(of: path)
-            store = nil
-            states = try mappingStorageErrors { () throws(StorageError) in
-                (try BackupHistory.states(of: path, in: .v2), try BackupHistory.states(of: path, in: .v3))
-            }
+            store = try mappingStorageErrors { () throws(StorageError) in try RecordedStore(backup: path) }
             return
         }
         let files = try archive?.open(timeline: timeline)
         if files == nil, HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
-        let opened = try mappingStorageErrors { () throws(StorageError) in
+        store = try mappingStorageErrors { () throws(StorageError) in
             if let files { return try RecordedStore(archive: files) }
             try directory.requireSupportedFormat()
             let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
             return try RecordedStore(directory, reader: reader, progress: progress)
         }
-        (store, states) = (opened, (opened.states, opened.states))
     }
 
-    /// False for a backup. Each index of the view is then a v3 revision or a v2 index, according to the store in question.
-    package var hasLogIndexes: Bool { store != nil }
-
-    /// The entries with their outcomes, including committed ones that only the log has yet; nil for a backup.
-    package var recorded: RecordedHistory? { store?.history }
+    /// The entries with their outcomes, including committed ones that only the log has yet.
+    package var recorded: RecordedHistory { store.history }
 
     /// The entries at the end of a directory's log that the view omits.
-    package var uncommittedTail: UncommittedTail? { store?.uncommittedTail }
+    package var uncommittedTail: UncommittedTail? { store.uncommittedTail }
 
     /// Warnings for an operator about the result. A scan adds one for each state that it finds damaged.
     package var notices: [String] {
-        guard let store else { return [] }
         var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }
         if let staleness = store.staleness {
             notices.append("changes after index \(store.lastIndex) may be missing: \(staleness)")
@@ -80,27 +71,24 @@ package final class StoreView {
 
     // MARK: History
 
-    /// The changes of a store. Only for a backup do the two stores have different sources.
-    package func changes(in space: KeySpace) -> any ChangeSource { states(of: space).changes }
+    package var changes: any ChangeSource { store.states.changes }
 
     /// The index of the newest state that the view has.
-    package func lastIndex(in space: KeySpace) -> UInt64 { store?.lastIndex ?? changes(in: space).windows.last?.end.index ?? 0 }
+    package var lastIndex: UInt64 { store.lastIndex }
 
     /// The position of the newest state that the view has.
-    package func current(in space: KeySpace) throws(HistoryError) -> HistoryPosition {
-        try changes(in: space).position(at: lastIndex(in: space))
-    }
+    package func current() throws(HistoryError) -> HistoryPosition { try changes.position(at: lastIndex) }
 
     /// Resolves a moment; nil stands for the present. That fails if damage hides the latest changes, so that an earlier state is
     /// never taken for the present one.
     package func index(at moment: Moment?, in space: KeySpace) throws(HistoryError) -> UInt64 {
-        let last = lastIndex(in: space)
+        let last = lastIndex
         if let moment, moment != .latest {
-            let index = try changes(in: space).index(at: moment, in: space)
+            let index = try changes.index(at: moment, in: space)
             guard case .time(let time) = moment, index >= last else { return index }
-            if kind == .archive, store?.staleness == nil { try TimeSearch.require(time, isNear: current(in: space)) }
+            if kind != .directory, store.staleness == nil { try TimeSearch.require(time, isNear: current()) }
         }
-        guard let staleness = store?.staleness else { return last }
+        guard let staleness = store.staleness else { return last }
         throw .unreadable("\(staleness). The last readable state is that of index \(last); name that index to read it")
     }
 
@@ -114,7 +102,7 @@ package final class StoreView {
 
     /// Visits the recorded entries after `start` and up to `end`, in order, until `body` returns false.
     package func visitEntries(after start: UInt64, upTo end: UInt64, _ body: (RecordedEntry) -> Bool) throws(HistoryError) {
-        guard let recorded else { throw .unreadable("a backup has no log entries; read a data directory or an archive") }
+        guard kind != .backup else { throw .unreadable("a backup has no log entries; read a data directory or an archive") }
         try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             var last = start
             while last < end {
@@ -140,16 +128,9 @@ package final class StoreView {
             let offset = Int((index - start - 1) / width)
             if isRemoval { result[offset].removed += 1 } else { result[offset].written += 1 }
         }
-        if let recorded {
-            try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-                try segment.visitChangeIndexes(of: keys, after: start, upTo: end, add)
-                return true
-            }
-        } else {
-            try changes(in: keys.space).visitChanges(of: keys, after: start, upTo: end) {
-                add($0.index, $0.after == nil)
-                return true
-            }
+        try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            try segment.visitChangeIndexes(of: keys, after: start, upTo: end, add)
+            return true
         }
         return result
     }
@@ -162,7 +143,7 @@ package final class StoreView {
     package func scan(_ keys: KeySelection, at index: UInt64, withValues: Bool = true, _ body: ([UInt8], KeyState) -> ScanStep)
         throws(HistoryError)
     {
-        try states(of: keys.space).scan(keys, at: index, withValues: withValues, body)
+        try store.states.scan(keys, at: index, withValues: withValues, body)
     }
 
     /// Nil if the key does not exist at `index`.
@@ -184,8 +165,6 @@ package final class StoreView {
         }
         return isFound
     }
-
-    private func states(of space: KeySpace) -> PastStates { space == .v2 ? states.v2 : states.v3 }
 }
 
 extension RecoveryError {

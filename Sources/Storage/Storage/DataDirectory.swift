@@ -17,7 +17,7 @@ import SQLite
 ///         ├── history/            log segments and base snapshots (`HistoryFile`)
 ///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`DamageMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
-///         ├── forced              --force-new-cluster has acted (`ForceMarker`)
+///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
 ///         ├── snap/db             for scripts that look for etcd's database (`EtcdMarker`)
 ///         ├── reserve             space for starting on a full disk (`BallastFile`)
 ///         └── transfer/           unfinished copies; emptied at start-up

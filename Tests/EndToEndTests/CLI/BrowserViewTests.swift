@@ -119,13 +119,13 @@ struct BrowserViewTests {
         #expect(try view.list("since?prefix=/n/&at=\(view.index("@5"))", "summary") == summaries)
     }
 
-    @Test func backupIsShownByRevisionForBothAPIs() throws {
+    @Test func backupShowsItsLastState() throws {
         for key in ["/d/x", "/d-e"] { _ = try server.client().put(key, "v") }
         try server.stop()
         #expect(try Program.etcliteutl("backup", testDir("data"), testDir("backup.db")).succeeded)
         let view = try BrowserView(testDir("backup.db"), in: testDir)
-        #expect(try view.query("value?key=/app/a&at=3")["text"] as? String == "two")
-        #expect(try view.query("moment?key=/app/a&at=3")["command"] as? String == "etclitectl revert /app/a --to @3 --exact")
+        #expect(try view.query("value?api=v2&key=/d/x")["text"] as? String == "v")
+        #expect(try view.query("timeline?api=v2")["end"] as? Int ?? 0 > 0)
         #expect(try view.list("children?api=v2", "id") == ["/d/", "/d-e"])
         #expect(try view.list("children?api=v2&prefix=/d/", "label") == ["x"])
     }

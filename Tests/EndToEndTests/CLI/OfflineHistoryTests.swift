@@ -74,26 +74,21 @@ struct OfflineHistoryTests {
         #expect(try output("get", data, "/other", "--v3").hasSuffix("last\n"))
     }
 
-    @Test func backupAnswersOnlyAsFarAsItsOwnHistoryIsComplete() throws {
+    @Test func backupAnswersOnlyForItsLastState() throws {
         let (data, backup) = (testDir("data"), testDir("backup"))
         let server = try Server(data)
         let (v2, v3) = (server.client(), V3JSONClient(port: server.port))
         let beforeRemoval = try v2.put("/old/child", "gone").index
-        let removal = try v2.request("DELETE", "/v2/keys/old?recursive=true").index
-        try v2.put("/new/k", "1")
+        _ = try v2.request("DELETE", "/v2/keys/old?recursive=true")
         try v2.put("/new/k", "2")
         for value in ["a", "b", "c"] { _ = try v3.put("k", value) }
-        _ = try v3.call("kv/compaction", ["revision": "3"])
         _ = try output("backup", data, backup)
 
-        #expect(try output("get", backup, "k", "--v3", "--at", "@3") == "b\n")
-        #expect(try failure("get", backup, "k", "--v3", "--at", "@2").contains("from @3 to @4"))
-        #expect(try failure("get", backup, "k", "--v3", "--at", "5").contains("no log indexes"))
-        #expect(try objects(failure("history", backup, "k", "--since", "1h ago", "--json")).count == 1)
-        let changes = try objects(output("history", backup, "k", "--json"))
-        #expect(changes.count == 1 && changes.first?["index"] == nil && changes.first?["revision"] as? Int == 4)
-        #expect(try output("ls", backup, "--v2", "-r", "--at", "@\(removal + 1)") == "/new/\n/new/k\n")
-        #expect(try output("diff", backup, "/new", "--from", "@\(removal + 1)").contains(#""1" -> "2""#))
+        #expect(try output("get", backup, "k", "--v3") == "c\n")
+        #expect(try output("ls", backup, "--v2", "-r") == "/new/\n/new/k\n")
+        #expect(try failure("get", backup, "k", "--v3", "--at", "@3").contains("beyond the retained history"))
+        #expect(try failure("history", backup, "k").contains("has no history"))
+        #expect(try failure("diff", backup, "--from", "@3").contains("has no history"))
         #expect(try failure("get", backup, "/old/child", "--at", "@\(beforeRemoval)").contains("beyond the retained history"))
         #expect(try output("get", data, "/old/child", "--at", "@\(beforeRemoval)") == "gone\n")
     }

@@ -25,8 +25,8 @@ struct ClusterDiskTests {
         let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are refused") }
         #expect(isFull, "\(full.log.suffix(500))")
         load.throttle()
-        // The leader executes the forwarded write and returns the result.
-        #expect(try eventually(within: 10) { try full.client().put("/full", "1").isSuccess }, "\(full.log.suffix(500))")
+        #expect(
+            try eventually { try full.client().put("/full", "1").text.contains("use another member") }, "\(full.log.suffix(500))")
         #expect(try full.client().get("/").status == 200)
         expectProgress("with a full disk")
         #expect(full.isRunning)

@@ -39,31 +39,18 @@ struct ClusterFullDiskTests {
         try member.client(timeoutSeconds: 5).request("GET", "/health").status == 200
     }
 
-    /// A member with a full disk cannot append to its log. It forwards writes to the leader and relays the results, so clients
-    /// see no difference.
-    private func expectForwarded(by full: LocalCluster.Member, to others: [LocalCluster.Member]) throws {
-        let client = full.client()
-        let created = try client.put("/full", "1")
-        #expect(
-            created.status == 201 && created.text.contains(#""action":"set","node":{"key":"/full","value":"1""#),
-            "\(created.text)")
-        let made = try client.put("/full", "2").decodeBody()
-        #expect(made.node?.value == "2" && made.prevNode?.value == "1", "\(made)")
-        for other in others {
-            #expect(try eventually(within: 10) { try other.client().get("/full").decodeBody().node?.value == "2" })
-        }
-        let swap = try client.put("/full", "3", ["prevValue": "1"]).decodeBody()
-        #expect(swap.errorCode == 101 && swap.cause == "[1 != 2]", "\(swap)")
-        #expect(try client.put("/full", "3", ["prevExist": "false"]).decodeBody().errorCode == 105)
-        #expect(try client.put("/full/below", "3").decodeBody().errorCode == 104)
-        #expect(try client.request("DELETE", "/v2/keys/not-there").decodeBody().errorCode == 100)
-        let removed = try client.request("DELETE", "/v2/keys/full").decodeBody()
-        #expect(removed.action == "delete" && removed.prevNode?.value == "2", "\(removed)")
-        #expect(try eventually(within: 10) { try others[0].client().get("/full").status == 404 })
-        // Send more writes than may be pending at once, to check that completed ones are released.
-        for number in 0..<200 {
-            let put = try client.put("/forwarded", "\(number)")
-            #expect(put.isSuccess, "\(put.text)")
+    /// A member with a full disk rejects a v2 write without effect, with a status that makes clients try the next member.
+    private func expectV2Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member]) throws {
+        #expect(try eventually { try full.client().put("/probe", "1").text.contains("use another member") })
+        #expect(try full.client().put("/full", "1").status == 500)
+        #expect(try others[0].client().put("/full", "2").status == 201)
+        let endpoints = ([full] + others).map { "http://127.0.0.1:\($0.port)" }.joined(separator: ",")
+        for program in [Program.client] + ["etcdctl"].filter({ Program.isInstalled($0) }) {
+            // Repeat, so that some runs try the full member first.
+            for _ in 0..<6 {
+                let set = try Run(program, ["--endpoints", endpoints, "set", "/full", "3"], environment: ["ETCDCTL_API": "2"])
+                #expect(set.succeeded, "\(program): \(set.text)")
+            }
         }
     }
 
@@ -136,7 +123,7 @@ struct ClusterFullDiskTests {
         try disk.whileFull("filler") {
             let before = ledger.acknowledged
             #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress with a full disk")
-            try expectForwarded(by: full, to: others)
+            try expectV2Failover(by: full, to: others)
             try expectV3Failover(by: full, to: others, in: testDir)
             #expect(try !isHealthy(full) && isHealthy(others[0]) && isHealthy(others[1]))
             let backup = try full.client().request("GET", "/etclite/backup")

@@ -66,7 +66,6 @@ struct LeaderTrackerTests {
                 && diskState.isStateDatabaseFull)
         _ = diskState.update(.log, .removed, at: 32 * second)
         #expect(
-            diskState.changeToLog(at: 32 * second) == .stalled(.removed) && diskState.writeRejection() == .filesRemoved
-                && diskState.writeRejection(isServedByOthers: true) == nil)
+            diskState.changeToLog(at: 32 * second) == .stalled(.removed) && diskState.writeRejection() == .filesRemoved)
     }
 }

@@ -100,7 +100,7 @@ final class RecordingMember {
     func makeBase() throws -> String {
         let path = directory.history + "/" + HistoryFile(.base(index: flushed), member: Logs.identity.member).name
         guard !bases.contains(flushed) else { return path }
-        _ = try BackupFile.make(stateDatabase: directory.stateDatabase, identity: Logs.identity, to: path, isDurable: false)
+        try PreparedCopy(.base, of: directory.stateDatabase, identity: Logs.identity, at: path).save()
         bases.append(flushed)
         return path
     }

@@ -183,7 +183,7 @@ struct TimelineNumberTests {
 
     @Test func restoreStartsANewTimeline() throws {
         let old = try timeline(of: temporary.file("old"), after: Logs.entries(1...5))
-        _ = try BackupFile.make(stateDatabase: temporary.file("old"), identity: Logs.identity, to: temporary.file("backup"))
+        try PreparedCopy(.base, of: temporary.file("old"), identity: Logs.identity, at: temporary.file("backup")).save()
         let directory = DataDirectory(path: temporary.file("new"))
         try FileOperations.makeDirectories(directory.member)
         let members = [Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])]

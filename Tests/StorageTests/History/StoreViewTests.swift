@@ -40,10 +40,10 @@ struct StoreViewTests {
         let (model, before) = (member.model, try files())
         let view = try StoreView(member.directory.path)
         #expect(view.notices == [])
-        #expect(try view.current(in: .v3) == model[model.last].position)
+        #expect(try view.current() == model[model.last].position)
         try expectStates(of: view, model, at: 0...model.last)
         for space in KeySpace.allCases {
-            let (found, expected) = (view.changes(in: space), model.changes(of: .all(space), after: 0, upTo: model.last))
+            let (found, expected) = (view.changes, model.changes(of: .all(space), after: 0, upTo: model.last))
             #expect(try found.changes(of: .all(space), after: 0, upTo: model.last).canonical == expected)
             let activity = try view.activity(of: .all(space), after: 0, upTo: model.last, intervals: 7)
             let total = activity.map { $0.written + $0.removed }.reduce(0, +)
@@ -174,54 +174,20 @@ struct StoreViewTests {
         }
     }
 
-    @Test(arguments: seeds, KeySpace.allCases)
-    func backupServesItsOwnRevisionsAndEventsAsFarAsTheyAreComplete(seed: UInt64, space: KeySpace) throws {
-        let member = try RecordingMember(HistoryModel(seed: seed, count: 240), seed: seed, .init(hasCrashes: false))
+    @Test(arguments: seeds)
+    func backupHasItsLastStateAndItsUncompactedRevisions(seed: UInt64) throws {
+        let member = try RecordingMember(HistoryModel(seed: seed, count: 120), seed: seed, .init(hasCrashes: false))
         let model = member.model
-        var compared = 0
-        let removals = model.steps.flatMap(\.changes).filter { $0.before?.isDirectory == true && $0.after == nil }
-        // The v2 history is longest just before a directory is removed.
-        let ends =
-            space == .v3 ? Array(stride(from: 40, through: model.last, by: 40)) : Set(removals.map { $0.index - 1 }).sorted()
-        for end in ends.prefix(8) {
-            try member.run(upTo: end)
-            while try member.fixture.store.compactStep() {}
-            let view = try StoreView(member.makeBase())
-            let source = view.changes(in: space)
-            let window = try #require(source.windows.first)
-            let lastRemoval = removals.last { $0.index <= end }?.revision ?? 0
-            #expect(window.start.index == (space == .v2 ? lastRemoval : max(1, member.fixture.stateMachine.revisions.compacted)))
-            for index in 0...end {
-                let position = model[index].position
-                let resolved = try? view.index(at: .revision(position.revision(of: space)), in: space)
-                #expect((resolved != nil) == (position.revision(of: space) >= window.start.index))
-                if let resolved { try #require(try view.keys(.all(space), at: resolved) == model.keys(.all(space), at: index)) }
-            }
-            let expected = model.changes(of: .all(space), after: 0, upTo: end).filter { $0.revision > window.start.index }.map {
-                var change = $0
-                (change.index, change.ordinal) = (UInt64(change.revision), 0)
-                if space == .v2 {
-                    (change.user, change.client) = (nil, [])
-                } else if change.after == nil {
-                    change.action = .delete
-                }
-                return change
-            }
-            #expect(try source.changes(of: .all(space), after: window.start.index, upTo: window.end.index).canonical == expected)
-            let paged = try source.allDifferences(
-                of: .all(space), after: window.start.index, upTo: window.end.index, limit: PageLimit(items: 2))
-            #expect(paged.count == Set(expected.map(\.key)).count)
-            for time in expected.map(\.time) where time >= window.start.time {
-                let later = expected.first { $0.time > time }
-                if window.start.time == 0, later?.index == expected.first?.index {
-                    #expect(throws: HistoryError.self) { try view.index(at: .time(time), in: space) }
-                    continue
-                }
-                #expect(try view.index(at: .time(time), in: space) == later.map { $0.index - 1 } ?? window.end.index)
-            }
-            #expect(throws: HistoryError.self) { try view.index(at: .index(end - 1), in: space) }
-            compared += expected.count
+        try member.run(upTo: model.last)
+        let (view, revisions) = (try StoreView(member.makeBase()), try BackupRevisions(backup: member.makeBase()))
+        for space in KeySpace.allCases {
+            #expect(try view.keys(.all(space), at: view.lastIndex) == model.keys(.all(space), at: model.last))
+            #expect(throws: HistoryError.self) { try view.keys(.all(space), at: model.last - 1) }
         }
-        #expect(compared > 20)
+        for index in 0...model.last where model[index].position.revision >= revisions.compacted {
+            var count = 0
+            try revisions.forEachKey(at: model[index].position.revision) { _ in count += 1 }
+            #expect(count == model.keys(.all(.v3), at: index).count)
+        }
     }
 }

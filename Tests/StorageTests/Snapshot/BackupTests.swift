@@ -21,7 +21,7 @@ struct BackupTests {
     }
 
     private func backUp() throws -> BackupManifest {
-        try BackupFile.make(stateDatabase: fixture.path, identity: Logs.identity, to: file)
+        try PreparedCopy(.base, of: fixture.path, identity: Logs.identity, at: file).save()
     }
 
     @Test("A backup is one file that records its origin and holds the state and its history")
@@ -54,11 +54,12 @@ struct BackupTests {
         let cancellation = CancellationToken()
         cancellation.cancel()
         #expect(throws: StorageError.self) {
-            try BackupFile.make(stateDatabase: fixture.path, identity: Logs.identity, to: file, cancellation: cancellation)
+            try PreparedCopy(.base, of: fixture.path, identity: Logs.identity, at: file, cancellation: cancellation).save()
         }
         #expect(throws: StorageError.self) {
-            try SnapshotFile.make(
-                stateDatabase: fixture.path, log: "", cluster: Logs.identity.cluster, to: file, cancellation: cancellation)
+            try PreparedCopy(
+                .snapshot(log: ""), of: fixture.path, identity: Logs.identity, at: file, cancellation: cancellation
+            ).save()
         }
         for suffix in ["", ".partial", "-wal", "-journal"] { #expect(FileOperations.kind(file + suffix) == nil) }
         _ = try backUp()

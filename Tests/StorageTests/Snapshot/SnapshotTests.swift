@@ -28,9 +28,11 @@ private final class MemberDatabases {
         try fixture.flush()
     }
 
-    func snapshot(to path: String) throws -> SnapshotManifest {
-        try SnapshotFile.make(
-            stateDatabase: directory.stateDatabase, log: directory.log, cluster: Logs.identity.cluster, to: path)
+    func snapshot(to path: String) throws -> BackupManifest {
+        try FileOperations.remove(path)
+        return try PreparedCopy(
+            .snapshot(log: directory.log), of: directory.stateDatabase, identity: Logs.identity, at: path
+        ).save()
     }
 }
 
@@ -52,12 +54,11 @@ struct SnapshotTests {
         let link = try sender.log.entries(after: 89, limit: 1)[0].position
         _ = try sender.log.compactStep(upTo: 50)
         let manifest = try sender.snapshot(to: file)
-        #expect(manifest.position == link && manifest.cluster == Logs.identity.cluster)
+        #expect(manifest.applied == link && manifest.cluster == Logs.identity.cluster)
         #expect(manifest.stateHash == sender.fixture.stateMachine.tree.table.hash.hex)
         #expect(manifest.configuration == Configuration(voters: []))
         #expect(try SnapshotFile.verify(file, cluster: Logs.identity.cluster) == manifest)
-        let again = try sender.snapshot(to: file)
-        #expect(again.link == manifest.link, "an older file is replaced")
+        #expect(try BackupFile.verify(file).link == manifest.link, "a snapshot is a backup too")
         _ = try sender.log.compactStep(upTo: 90)
         #expect(try sender.snapshot(to: file).link == manifest.link, "a snapshot at the compaction point is allowed")
         _ = try sender.log.compactStep(upTo: 91)
@@ -65,18 +66,19 @@ struct SnapshotTests {
             Issue.record("expected a rejection")
             return
         }
-        #expect(!Files.exists(file))
+        #expect(!Files.exists(file) && !Files.exists(file + ".partial"))
     }
 
     @Test(
         "A tampered snapshot is rejected, and nothing in it runs",
         arguments: [
-            "UPDATE snapshot SET \"index\" = 91", "UPDATE snapshot SET term = 1", "UPDATE snapshot SET checksum = -1",
-            "UPDATE snapshot SET state_hash = '00'", "UPDATE snapshot SET schema = 2", "UPDATE state SET keys_index = 7",
+            "UPDATE backup SET applied_index = 91", "UPDATE backup SET applied_term = 1", "UPDATE backup SET log_checksum = -1",
+            "UPDATE backup SET log_checksum = NULL",
+            "UPDATE backup SET state_hash = '00'", "UPDATE backup SET schema = 2", "UPDATE state SET keys_index = 7",
             "UPDATE nodes SET value = 'x' WHERE name = '7'", "DELETE FROM nodes WHERE name = '7'",
-            "UPDATE snapshot SET nodes = nodes + 1", "DELETE FROM snapshot", "DROP TABLE snapshot",
+            "UPDATE backup SET nodes = nodes + 1", "DELETE FROM backup", "DROP TABLE backup",
             "CREATE TRIGGER trap AFTER INSERT ON nodes BEGIN DELETE FROM nodes; END", "CREATE TABLE extra(x)",
-            "UPDATE snapshot SET \"index\" = 9223372036854775807",
+            "UPDATE backup SET applied_index = 9223372036854775807",
             "UPDATE members SET id = 'zz'; INSERT INTO members VALUES ('zz','','','',0,0,'')",
             "INSERT INTO schema_migrations VALUES (99, 'future', '')",
         ])
@@ -178,7 +180,7 @@ struct SnapshotTests {
             }
             let log = try LogStore(data.log)
             let resumed = try SnapshotInstall.resume(in: data, log: log)
-            #expect(resumed == (isNew && number < 5 ? manifest.position : nil), "\(image.name)")
+            #expect(resumed == (isNew && number < 5 ? manifest.applied : nil), "\(image.name)")
             #expect(try SnapshotInstall.resume(in: data, log: log) == nil, "a second resume does nothing")
             #expect(!Files.exists(data.incomingStateDatabase))
             let fixture = try StateFixture(data.stateDatabase)
@@ -216,7 +218,7 @@ struct SnapshotTests {
         try Files.write(journal, to: data.stateDatabase + "-journal")
         #expect(throws: StorageError.self, "a reader cannot roll back") { try StateReader(path: data.stateDatabase, as: .reader) }
 
-        #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.position)
+        #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.applied)
         try Verification.quickCheck(log: log, stateWriter: StateFixture(data.stateDatabase).store)
     }
 

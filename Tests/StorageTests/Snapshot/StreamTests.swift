@@ -45,8 +45,8 @@ final class StreamTests {
 
     private var savedFiles: [String] { FileOperations.names(in: directory.path).filter { $0.hasPrefix("frozen-") } }
 
-    private func stream() throws -> CopySource {
-        try BackupFile.stream(try freeze(), identity: Logs.identity).source
+    private func stream(_ frozen: FrozenState? = nil) throws -> CopySource {
+        try PreparedCopy(.backup, of: fixture.path, frozen: frozen ?? freeze(), identity: Logs.identity, at: file).open()
     }
 
     private func save() throws -> BackupManifest {
@@ -96,7 +96,7 @@ final class StreamTests {
         let (before, frozen) = (try dump(fixture.path), try freeze())
         try write(1...300)
         #expect(try fixture.store.checkpointIfDue(force: true))
-        try BackupFile.stream(frozen, identity: Logs.identity).source.write(to: file)
+        try stream(frozen).write(to: file)
         #expect(try BackupFile.verify(file).applied.index == 100 && dump(file) == before)
     }
 
@@ -139,7 +139,7 @@ final class StreamTests {
 
     @Test func pageThatCannotBeSavedEndsTheTransferButNotTheCheckpoint() throws {
         let frozen = try #require(try fixture.store.freeze(savingIn: directory.file("missing")))
-        let source = try BackupFile.stream(frozen, identity: Logs.identity).source
+        let source = try stream(frozen)
         try write(1...100)
         #expect(try fixture.store.checkpointIfDue(force: true))
         let error = try #require(throws: StorageError.self) { try source.read(0, 1) }
@@ -226,7 +226,7 @@ final class StreamTests {
         if let damage { try writer.connection.execute(damage) }
         let frozen = try #require(try writer.freeze(savingIn: directory.path))
         do {
-            try BackupFile.write(frozen, identity: Logs.identity, to: file, CancellationToken())
+            try PreparedCopy(.base, of: frozen.path, frozen: frozen, identity: Logs.identity, at: file).save()
             #expect(try damage == nil && BackupFile.verify(file).keys == 2)
         } catch let error as StorageError {
             #expect(damage != nil && error.isCorruption && !FileOperations.exists(file), "\(error)")
@@ -259,8 +259,8 @@ final class StreamTests {
             """)
         connection.close()
         let store = try StateWriter(fixture.path, historyEvents: 5)
-        try BackupFile.stream(try #require(try store.freeze(savingIn: directory.path)), identity: Logs.identity).source.write(
-            to: file)
+        let frozen = try #require(try store.freeze(savingIn: directory.path))
+        try stream(frozen).write(to: file)
         #expect(try BackupFile.verify(file).applied.index == 100)
         #expect(try Files.read(file).firstRange(of: Array("SECRET".utf8)) == nil)
         #expect(try Connection(fixture.path, as: .reader).text("SELECT note FROM mine") == "SECRET")

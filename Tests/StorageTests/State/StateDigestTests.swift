@@ -113,7 +113,7 @@ struct StateDigestTests {
         func verify() throws {
             _ = try SnapshotFile.verify(file, cluster: Logs.identity.cluster) { $0 == "99.0.0" ? "too new" : nil }
         }
-        _ = try SnapshotFile.make(stateDatabase: fixture.path, log: log, cluster: Logs.identity.cluster, to: file)
+        try PreparedCopy(.snapshot(log: log), of: fixture.path, identity: Logs.identity, at: file).save()
         try verify()
         var buffer = WriteBuffer()
         buffer.state = fixture.store.state
@@ -123,7 +123,8 @@ struct StateDigestTests {
         default: buffer.state.keysIndex = UInt64(Int64.max)
         }
         try fixture.store.write(buffer)
-        _ = try SnapshotFile.make(stateDatabase: fixture.path, log: log, cluster: Logs.identity.cluster, to: file)
+        try FileOperations.remove(file)
+        try PreparedCopy(.snapshot(log: log), of: fixture.path, identity: Logs.identity, at: file).save()
         #expect(throws: StorageError.self) { try verify() }
     }
 }

@@ -32,9 +32,10 @@ struct HistoryCommand: ParsableCommand {
 
     func run() throws {
         try target.read(common) { view in
+            try view.requireHistory()
             let keys = selection(target.space { view.mentions(selection($0)) })
-            let (space, source) = (keys.space, view.changes(in: keys.space))
-            let end = try until.map { try view.index(at: $0, in: space) } ?? view.lastIndex(in: space)
+            let (space, source) = (keys.space, view.changes)
+            let end = try until.map { try view.index(at: $0, in: space) } ?? view.lastIndex
             var (windows, start) = (source.windows.filter { $0.start.index <= end }, UInt64(0))
             // What is retained is printed even if the query reaches beyond it.
             var shortfall: HistoryError?
@@ -48,15 +49,14 @@ struct HistoryCommand: ParsableCommand {
                     if start == 0 { windows.removeAll { !$0.starts(after: since, in: space) } }
                 }
                 _ = try ordered(start, end, "--since", "--until")
-            } else {
-                noteExtent(of: windows, in: view, space)
+            } else if windows.count > 1 || windows.first?.start.index != 0 {
+                Output.standardError("note: the retained history is only \(windows.text)")
             }
             let maxCount = limit == 0 ? UInt.max : limit
             var count: UInt = 0
             for window in windows where count < maxCount && window.end.index > start {
                 try source.visitChanges(of: keys, after: max(start, window.start.index), upTo: min(end, window.end.index)) {
-                    let change = view.printable($0)
-                    Output.print(common.json ? change.json.line : change.text)
+                    Output.print(common.json ? $0.json.line : $0.text)
                     count += 1
                     return count < maxCount
                 }
@@ -66,8 +66,7 @@ struct HistoryCommand: ParsableCommand {
                 HistoryFile.all(in: DataDirectory(path: view.path).history).isEmpty
             {
                 throw RecoveryError.rejected(
-                    "\(view.path) has no history: it is turned off, or no server has recorded any yet. A backup of it shows the v3 "
-                        + "revisions since the last compaction and the last v2 events; make one with etcliteutl backup, and read that"
+                    "\(view.path) has no history: it is turned off, or no server has recorded any yet. Check --history-retention"
                 )
             }
             if count == 0 { Output.standardError("No changes." + (prefix ? "" : " For the keys below it, add --prefix.")) }
@@ -76,14 +75,6 @@ struct HistoryCommand: ParsableCommand {
 
     private func selection(_ space: KeySpace) -> KeySelection {
         prefix ? space.keys(below: key) : KeySelection(space, KeyRange(space.key(key)))
-    }
-
-    private func noteExtent(of windows: [RetainedWindow], in view: StoreView, _ space: KeySpace) {
-        if !view.hasLogIndexes, let start = windows.first?.start.index, start > (space == .v3 ? 1 : 0) {
-            Output.standardError("note: this backup has only the changes after @\(start)")
-        } else if view.hasLogIndexes, windows.count > 1 || windows.first?.start.index != 0 {
-            Output.standardError("note: the retained history is only \(windows.text)")
-        }
     }
 }
 
@@ -109,13 +100,13 @@ struct DiffCommand: ParsableCommand {
 
     func run() throws {
         try target.read(common) { view in
+            try view.requireHistory()
             let space = target.space { view.mentions($0.keys(below: prefix)) }
             let (start, end) = try ordered(view.index(since: from, in: space), view.index(at: to, in: space), "--from", "--to")
             var remaining: KeySelection? = space.keys(below: prefix)
             while let keys = remaining {
-                let page = try view.changes(in: space).differences(of: keys, after: start, upTo: end, limit: Self.pageLimit)
-                for var difference in page.differences where !difference.isUnchanged {
-                    difference.last = view.printable(difference.last)
+                let page = try view.changes.differences(of: keys, after: start, upTo: end, limit: Self.pageLimit)
+                for difference in page.differences where !difference.isUnchanged {
                     Output.print(common.json ? difference.json.line : difference.text)
                 }
                 remaining = page.next.map(keys.resuming)
@@ -169,10 +160,10 @@ extension StoreView {
     /// Whether a selected key exists or has a retained change. Errors are left for the query itself to report.
     fileprivate func mentions(_ keys: KeySelection) -> Bool {
         // The keys of an archive are in a base snapshot, which would have to be verified first.
-        if kind != .archive, (try? hasKeys(keys, at: lastIndex(in: keys.space))) == true { return true }
+        if kind != .archive, (try? hasKeys(keys, at: lastIndex)) == true { return true }
         var isFound = false
-        for window in changes(in: keys.space).windows where !isFound {
-            try? changes(in: keys.space).visitChanges(of: keys, after: window.start.index, upTo: window.end.index) { _ in
+        for window in changes.windows where !isFound {
+            try? changes.visitChanges(of: keys, after: window.start.index, upTo: window.end.index) { _ in
                 isFound = true
                 return false
             }
@@ -180,10 +171,9 @@ extension StoreView {
         return isFound
     }
 
-    /// Removes the stand-in for a log index from the change of a backup.
-    fileprivate func printable(_ change: KeyChange) -> KeyChange {
-        var change = change
-        if !hasLogIndexes { change.index = 0 }
-        return change
+    fileprivate func requireHistory() throws(RecoveryError) {
+        guard kind != .backup else {
+            throw .rejected("\(path) is a backup, which has no history; name a data directory or an archive")
+        }
     }
 }

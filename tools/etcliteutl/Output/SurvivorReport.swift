@@ -103,7 +103,8 @@ struct SurvivorReport {
         }
         // The marker of an earlier recovery would make the member ignore the flag.
         let directory = DataDirectory(path: best.path)
-        let reset = ForceMarker.exists(in: directory) ? ["rm " + SafeText.shellQuoted(ForceMarker.path(in: directory))] : []
+        let reset =
+            MarkerFile.forced.exists(in: directory) ? ["rm " + SafeText.shellQuoted(MarkerFile.forced.path(in: directory))] : []
         return repairs + [
             Step(text: "Stop all members, and make sure that the lost ones stay down. Writes that only they had are lost."),
             Step(

@@ -32,7 +32,7 @@ struct TimelineQueries {
     func moment(isDeletedOnly: Bool) throws(HistoryError) -> JSONValue {
         let position = try scope.changes.position(at: scope.index)
         // A running member has changes that a backup or an archive lacks, so their last moment is in the past, too.
-        let isPresent = scope.view.kind == .directory && scope.index == scope.view.lastIndex(in: scope.space)
+        let isPresent = scope.view.kind == .directory && scope.index == scope.view.lastIndex
         let purpose =
             isPresent
             ? "Go back on the timeline to get the command that reverts the selection to that moment."
@@ -53,7 +53,7 @@ struct TimelineQueries {
         var name = scope.space == .v2 && scope.name.isEmpty ? "/" : KeyFormat.format(scope.name)
         // The hexadecimal form cannot be taken for a flag.
         if scope.name.first == UInt8(ascii: "-") { name = "X'\(Hex.encoded(scope.name, uppercase: true))'" }
-        var words = ["etclitectl", "revert", name, "--to", (scope.view.hasLogIndexes ? "" : "@") + "\(scope.index)"]
+        var words = ["etclitectl", "revert", name, "--to", "\(scope.index)"]
         if scope.space == .v2 { words.append("--v2") }
         if !scope.isPrefix { words.append("--exact") }
         if isDeletedOnly { words.append("--deleted-only") }

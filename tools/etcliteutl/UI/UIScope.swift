@@ -59,14 +59,14 @@ struct UIScope {
         let now = Int64(Date().timeIntervalSince1970 * 1000) * 1_000_000
         let moment = try query.text("when").map { try Moment(parsing: $0, now: now) }
         let index = try query.text("at").flatMap { UInt64($0) } ?? view.index(at: moment, in: space)
-        let (windows, last) = (view.changes(in: space).windows, view.lastIndex(in: space))
-        if index > last { throw HistoryError.notYet(try view.current(in: space)) }
+        let (windows, last) = (view.changes.windows, view.lastIndex)
+        if index > last { throw HistoryError.notYet(try view.current()) }
         guard let window = windows.first(where: { $0.contains(index) }) else { throw HistoryError.notRetained(windows) }
         (self.view, self.space, self.index, self.window) = (view, space, index, window.start.index...min(window.end.index, last))
         (name, isPrefix) = (query["key"] ?? query["prefix"] ?? [], query["key"] == nil)
     }
 
-    var changes: any ChangeSource { view.changes(in: space) }
+    var changes: any ChangeSource { view.changes }
 
     var keys: KeySelection {
         guard isPrefix else { return KeySelection(space, KeyRange(name)) }
@@ -74,8 +74,8 @@ struct UIScope {
             ? KeySelection(.v3, prefix: name) : KeySelection(subtree: name.last == Self.slash ? name.dropLast() : name)
     }
 
-    /// Names an index and its revision. The indexes of a backup are its revisions.
-    func describe(index: UInt64, revision: Int64) -> String { (view.hasLogIndexes ? "index \(index) · " : "") + "@\(revision)" }
+    /// Names an index and its revision.
+    func describe(index: UInt64, revision: Int64) -> String { "index \(index) · @\(revision)" }
 
     /// The fields of a key or prefix that the page can select.
     ///

@@ -12,7 +12,7 @@ package enum ReplicaLogEvent: Sendable {
     case electionStarted(MemberID, term: Term)
     case becameLeader(MemberID, term: Term)
     case core(MemberID, CoreLogEvent)
-    /// `marker`: the path of the `DivergenceMarker`.
+    /// `marker`: the path of `MarkerFile.diverged`.
     case comparison(StateFinding, marker: String)
     /// The member checks its state database for this reason.
     case stateSuspected(String)

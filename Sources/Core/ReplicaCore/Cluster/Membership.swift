@@ -23,20 +23,7 @@ package final class Membership: ReplicaComponent {
     /// Returns the reason to reject a peer's handshake, or records its version. Needs no update.
     func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? { state.checkHandshake(of: handshake) }
 
-    func send(_ messages: [PeerMessage]) {
-        for message in messages {
-            if disk.isFull { subscribeToResults(of: message) }
-            network.send(message)
-        }
-    }
-
-    /// Asks the leader for the results of a forwarded batch, which a member with a full disk cannot apply itself. Must precede
-    /// the batch.
-    private func subscribeToResults(of message: PeerMessage) {
-        guard case .forward(let from, let to, let term, _, let payloads) = message else { return }
-        let requests = payloads.map(\.request).filter { $0 != 0 }
-        if !requests.isEmpty { network.send(.outcomeRequest(from: from, to: to, term: term, requests: requests)) }
-    }
+    func send(_ messages: [PeerMessage]) { for message in messages { network.send(message) } }
 
     /// Connects to the current members. Needs no update.
     func connect() {

@@ -36,8 +36,7 @@ package final class PeerDispatcher: ReplicaComponent {
         case .forward(let from, let to, let term, let number, let payloads):
             let checked = forwarded.check(payloads, number: number, from: from, term: term)
             raft.step(.received(.forward(from: from, to: to, term: term, number: number, payloads: checked)))
-        case .outcomeRequest(let member, _, let term, let requests): forwarded.subscribe(member, to: requests, term: term)
-        case .outcome(_, _, _, let request, let outcome): forwarded.handleResult(of: request, outcome)
+        case .denied(_, _, _, let request): forwarded.handleDenial(of: request)
         case .leaseRequest(let member, _, _, let number, let lease, let renews):
             leases.serveRequest(number, lease, renews: renews, to: member)
         case .leaseResponse(_, _, _, let number, let response): leases.handleResponse(number, response)

@@ -93,11 +93,7 @@ final class DiskState {
     }
 
     /// Returns the reason to reject a new write, if any.
-    ///
-    /// - Parameter isServedByOthers: Whether another member is the leader, accepts forwarded writes and reports their results.
-    func writeRejection(isServedByOthers: Bool = false) -> Unavailable? {
-        readRejection ?? (isServedByOthers ? nil : stallReason)
-    }
+    func writeRejection() -> Unavailable? { readRejection ?? stallReason }
 
     var readRejection: Unavailable? { isStopping ? .stopped : isQuarantined ? .corrupt : nil }
 

@@ -1,7 +1,8 @@
 import Codec
 import Raft
 
-/// The files of the data directory other than the two databases. Each completion handler is called once, on the event loop.
+/// The files of the data directory other than the two databases. Each completion handler is called once, on the event loop,
+/// also for a copy that is cancelled.
 package protocol ReplicaFiles: AnyObject {
     /// Paths for the log messages.
     var memberDirectory: String { get }
@@ -13,10 +14,10 @@ package protocol ReplicaFiles: AnyObject {
     /// Prepares a copy of the state database for a client.
     ///
     /// - Parameter number: Unique within this process.
-    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
-        -> any RunningCopy
+    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any Cancellable
     /// Prepares a copy of the state database for a member.
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable
     /// Verifies a received snapshot. The replica then installs or removes it.
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void)
     /// Removes a received snapshot.
@@ -29,11 +30,6 @@ package protocol ReplicaFiles: AnyObject {
     func recordDivergence()
     /// Creates the ballast file if it is missing.
     func ensureBallastFile()
-}
-
-/// A copy of the state database in progress. If it is cancelled, it still completes.
-package protocol RunningCopy: Cancellable {
-    func stopThrottling()
 }
 
 /// A snapshot that is ready to be sent. Its owner closes `source`.

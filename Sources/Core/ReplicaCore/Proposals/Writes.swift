@@ -6,24 +6,18 @@ import V2Store
 /// Admits and encodes the clients' writes to the v2 store and the MVCC store.
 package final class Writes: ReplicaComponent {
     let context: ReplicaContext
-    private let membership: Membership
     private let proposals: Proposals
     private let alarms: Alarms
-    private let v3Watches: V3Watches
 
-    init(_ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ alarms: Alarms, _ v3Watches: V3Watches) {
+    init(_ context: ReplicaContext, _ proposals: Proposals, _ alarms: Alarms) {
         self.context = context
-        self.membership = membership
         self.proposals = proposals
         self.alarms = alarms
-        self.v3Watches = v3Watches
     }
 
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
         let size = command.value.count + command.path.bytes.count
-        if let reason = disk.writeRejection(isServedByOthers: isServedByOthers)
-            ?? (proposals.acceptsWrite(addsData: command.addsData) ? nil : .overloaded)
-        {
+        if let reason = rejection(addsData: command.addsData) {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
@@ -45,9 +39,7 @@ package final class Writes: ReplicaComponent {
     ) -> RequestToken {
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
-        if let reason = (isStalledFollower ? .servedByOthers : disk.writeRejection())
-            ?? (proposals.acceptsWrite(addsData: command.addsData) ? nil : .overloaded)
-        {
+        if let reason = rejection(addsData: command.addsData) {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
@@ -56,8 +48,8 @@ package final class Writes: ReplicaComponent {
         return .proposal(request)
     }
 
-    /// Whether another member is the leader, accepts this member's writes and relays their results.
-    private var isServedByOthers: Bool {
-        raft.hasOtherLeader && network.isConnected(raft.leader)
+    private func rejection(addsData: Bool) -> Unavailable? {
+        if isStalledFollower { return .servedByOthers }
+        return disk.writeRejection() ?? (proposals.acceptsWrite(addsData: addsData) ? nil : .overloaded)
     }
 }

@@ -14,7 +14,6 @@ import Raft
 package final class Replica: ReplicaComponent {
     let context: ReplicaContext
     let pipeline: CommitPipeline
-    let relay: ForwardedWrites
     let expiry: KeyExpiry
     let clockSteps: ClockSteps
     let startup: Startup
@@ -52,8 +51,8 @@ package final class Replica: ReplicaComponent {
         accounts = Accounts(context, stored.state.authStore, membership, proposals)
         memberChanges = MemberChanges(context, membership, proposals, reads, accounts)
         alarms = Alarms(context, membership, memberChanges)
-        relay = ForwardedWrites(context, membership, proposals, accounts)
-        writes = Writes(context, membership, proposals, alarms, v3Watches)
+        let forwarded = ForwardedWrites(context, proposals, accounts)
+        writes = Writes(context, proposals, alarms)
         copies = StateCopies(context)
         snapshots = Snapshots(context, copies, pipeline)
         leadership = LeadershipTransfer(context, membership)
@@ -61,7 +60,7 @@ package final class Replica: ReplicaComponent {
         startup = Startup(context, membership, proposals, reads)
         diskMonitor = DiskMonitor(context, pipeline, proposals, copies, v3Watches)
         quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
-        peers = PeerDispatcher(context, membership, relay, leases, snapshots, startup)
+        peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup)
         statistics = Statistics(context, membership, proposals, reads, v2Watches, v3Watches)
         snapshots.quarantine = quarantine
         raft.replica = self
@@ -240,7 +239,6 @@ package final class Replica: ReplicaComponent {
         // After the events, so that watchers are notified before the writer gets its response.
         proposals.handleApplied(batch)
         pipeline.discardTimeline(upTo: batch.upTo.index)
-        relay.handleApplied(batch)
         let requests = raft.machine.wantsAppliedRequests ? batch.requests(of: context.proposer) : []
         raft.step(.applied(batch.upTo, requests: requests, members: batch.members))
         clockSteps.handleApplied(time: batch.newestTime, ttlClockOffset: batch.ttlClockOffset)

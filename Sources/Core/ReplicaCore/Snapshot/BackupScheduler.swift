@@ -25,7 +25,7 @@ struct BackupScheduler {
     /// Cancels a copy before or after it has started.
     final class Cancellation {
         private(set) var isCancelled = false
-        var running: (any RunningCopy)?
+        var running: (any Cancellable)?
 
         func cancel() {
             isCancelled = true
@@ -58,11 +58,7 @@ struct BackupScheduler {
 
     mutating func requestSnapshot(for member: MemberID) {
         if !members.contains(member) { members.append(member) }
-        // A backup is throttled only while no member is waiting for a snapshot.
-        if case .copying(let job, _) = phase { job.cancellation.running?.stopThrottling() }
     }
-
-    var isMemberWaiting: Bool { !members.isEmpty }
 
     /// Returns the number of the backup.
     mutating func requestBackup(_ completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> UInt64 {

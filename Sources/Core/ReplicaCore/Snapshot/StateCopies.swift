@@ -59,8 +59,7 @@ package final class StateCopies: ReplicaComponent {
         let start = timers.monotonic
         switch job.purpose {
         case .backup:
-            job.cancellation.running = files.makeBackup(number: job.number, isThrottled: !scheduler.isMemberWaiting) {
-                [self] result in
+            job.cancellation.running = files.makeBackup(number: job.number) { [self] result in
                 finish(since: start) { finishBackup(job, result) }
             }
         case .snapshot(let member):

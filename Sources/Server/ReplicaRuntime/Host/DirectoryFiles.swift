@@ -5,8 +5,8 @@ import Raft
 import ReplicaCore
 import Storage
 
-/// Prepares the backups and snapshots of a data directory, and verifies received snapshots, in the background. A copy is
-/// streamed from the frozen state database, and is made on disk only if that cannot be frozen. Confined to the event loop.
+/// Prepares the backups and snapshots of a data directory, and verifies received snapshots, in the background.
+/// Confined to the event loop.
 final class DirectoryFiles: ReplicaFiles {
     let directory: DataDirectory
     let fileLock: StateFileLock
@@ -25,7 +25,7 @@ final class DirectoryFiles: ReplicaFiles {
     private let logEvent: @Sendable (ReplicaLogEvent) -> Void
     private let fail: @Sendable (StorageError) -> Never
     /// The manifests of received snapshots by path, until they are installed or removed.
-    private var verified: [String: SnapshotManifest] = [:]
+    private var verified: [String: BackupManifest] = [:]
 
     init(
         _ directory: DataDirectory, _ identity: Identity, _ configuration: ReplicaConfiguration, fileLock: StateFileLock,
@@ -43,7 +43,7 @@ final class DirectoryFiles: ReplicaFiles {
     }
 
     var memberDirectory: String { directory.member }
-    var divergenceMarker: String { DivergenceMarker.path(in: directory) }
+    var divergenceMarker: String { MarkerFile.diverged.path(in: directory) }
 
     var stateBytes: Int { FileOperations.size(directory.stateDatabase) ?? 0 }
 
@@ -55,63 +55,48 @@ final class DirectoryFiles: ReplicaFiles {
 
     var storeLimit: StoreLimit { StoreLimit(quotaBytes: configuration.quotaBytes, stateDatabase: directory.stateDatabase) }
 
-    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
-        -> any RunningCopy
+    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any Cancellable
     {
-        let path = "\(directory.transfer)/backup-\(number)"
-        let (statePath, identity, fileLock, cancellation) = (directory.stateDatabase, identity, fileLock, CancellationToken())
-        // Throttle a copy on disk, most of whose work is verification. A lower priority alone still delays clients by whole time
-        // slices. The p99 of PUTs during a backup was 16 to 22 ms instead of 22 to 25.
-        if isThrottled, let applyWorker = threads?.applyWorker {
-            cancellation.throttle { if applyWorker.isUnderLoad { WorkerThread.yieldCPU() } }
-        }
-        BackgroundPool.copies.run(on: loop) {
-            [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: BackupManifest) in
-            if let frozen = freezer.freeze(cancellation) {
-                return try BackupFile.stream(frozen, identity: identity, cancellation: cancellation)
-            }
-            archiveWorker?.makeRoomForCopy()
-            let manifest = try BackupFile.make(
-                stateDatabase: statePath, identity: identity, to: path, lock: fileLock, isDurable: false,
-                cancellation: cancellation)
-            return (try CopySource(consuming: path), manifest)
-        } completion: { [self] result in
-            if case .failure(let error) = result { handle(error) }
+        prepare(.backup, number: number, on: .copies) { [self] result in
             let backup = result.map { source, manifest in
                 FinishedBackup(
                     source: observe(source) { [self] in backupTime = WallClock.systemTime }, stateHash: manifest.stateHash)
             }
-            completion(backup.mapError(CopyFailure.init))
+            completion(backup)
         }
-        return cancellation
     }
 
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
-        let path = "\(directory.transfer)/outgoing-\(number)"
-        let (statePath, log, cluster, fileLock) = (directory.stateDatabase, directory.log, identity.cluster, fileLock)
-        let cancellation = CancellationToken()
-        BackgroundPool.member.run(on: loop) {
-            [archiveWorker, freezer] () throws(StorageError) -> (source: CopySource, manifest: SnapshotManifest) in
-            if let frozen = freezer.freeze(cancellation) {
-                return try SnapshotFile.stream(frozen, log: log, cluster: cluster, cancellation: cancellation)
-            }
-            archiveWorker?.makeRoomForCopy()
-            let manifest = try SnapshotFile.make(
-                stateDatabase: statePath, log: log, cluster: cluster, to: path, lock: fileLock, cancellation: cancellation)
-            return (try CopySource(consuming: path), manifest)
-        } completion: { [self] result in
-            if case .failure(let error) = result { handle(error) }
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
+        prepare(.snapshot(log: directory.log), number: number, on: .member) { [self] result in
             let snapshot = result.map { source, manifest in
                 OutgoingSnapshot(
-                    source: observe(source), position: manifest.position, configuration: manifest.configuration,
+                    source: observe(source), position: manifest.applied, configuration: manifest.configuration,
                     stateHash: manifest.stateHash)
             }
-            completion(snapshot.mapError(CopyFailure.init))
+            completion(snapshot)
+        }
+    }
+
+    private func prepare(
+        _ purpose: PreparedCopy.Purpose, number: Int, on pool: BackgroundPool,
+        completion: @escaping (Result<(CopySource, BackupManifest), CopyFailure>) -> Void
+    ) -> CancellationToken {
+        let (database, path) = (directory.stateDatabase, "\(directory.transfer)/outgoing-\(number)")
+        let freezer = StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker)
+        let cancellation = CancellationToken()
+        pool.run(on: loop) { [archiveWorker, identity, fileLock] () throws(StorageError) -> (CopySource, BackupManifest) in
+            let frozen = freezer.freeze(cancellation)
+            if frozen == nil { archiveWorker?.makeRoomForCopy() }
+            let copy = try PreparedCopy(
+                purpose, of: database, frozen: frozen, identity: identity, at: path, lock: fileLock, cancellation: cancellation)
+            return (try copy.open(), copy.manifest)
+        } completion: { [self] result in
+            if case .failure(let error) = result { handle(error) }
+            completion(result.mapError(CopyFailure.init))
         }
         return cancellation
     }
-
-    private var freezer: StateFreezer { StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker) }
 
     /// The one response to corruption that is met while the state is copied. A damaged copy does not tell whether its original is.
     func handle(_ error: StorageError) {
@@ -147,7 +132,7 @@ final class DirectoryFiles: ReplicaFiles {
 
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
         let (cluster, configuration) = (identity.cluster, configuration)
-        BackgroundPool.member.run(on: loop) { () throws(StorageError) -> SnapshotManifest in
+        BackgroundPool.member.run(on: loop) { () throws(StorageError) -> BackupManifest in
             try SnapshotFile.verify(path, cluster: cluster) { configuration.rejectionReason(ofClusterVersion: $0) }
         } completion: { [self] result in
             if case .success(let manifest) = result { verified[path] = manifest }
@@ -174,7 +159,7 @@ final class DirectoryFiles: ReplicaFiles {
 
     func recordDivergence() {
         do {
-            try DivergenceMarker.create(in: directory)
+            try MarkerFile.diverged.create(in: directory)
         } catch {
             logEvent(.divergenceNotRecorded(error.description))
         }
@@ -188,8 +173,8 @@ final class DirectoryFiles: ReplicaFiles {
 }
 
 extension SnapshotCopy {
-    fileprivate init(_ path: String, _ manifest: SnapshotManifest) {
-        self.init(path: path, position: manifest.position, configuration: manifest.configuration, stateHash: manifest.stateHash)
+    fileprivate init(_ path: String, _ manifest: BackupManifest) {
+        self.init(path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash)
     }
 }
 

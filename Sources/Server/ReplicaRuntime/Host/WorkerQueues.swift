@@ -140,6 +140,4 @@ final class WorkerQueues: LogQueue, StateQueue {
     }
 }
 
-extension CancellationToken: RunningCopy {
-    package func stopThrottling() { throttle(by: nil) }
-}
+extension CancellationToken: Cancellable {}

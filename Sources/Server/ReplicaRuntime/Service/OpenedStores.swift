@@ -22,12 +22,12 @@ struct OpenedStores: @unchecked Sendable {
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) throws(StorageError) -> OpenedStores {
         let isNew = try !LogStore.hasIdentity(directory.log)
-        let isForcing = configuration.forcesNewCluster && !isNew && !ForceMarker.exists(in: directory)
-        if !configuration.forcesNewCluster { try ForceMarker.remove(in: directory) }
+        let isForcing = configuration.forcesNewCluster && !isNew && !MarkerFile.forced.exists(in: directory)
+        if !configuration.forcesNewCluster { try MarkerFile.forced.remove(in: directory) }
         if isNew {
             try directory.requireNoRemains()
             // The flag has nothing to act on now, and must not split the cluster at the next start.
-            if configuration.forcesNewCluster { try ForceMarker.create(in: directory) }
+            if configuration.forcesNewCluster { try MarkerFile.forced.create(in: directory) }
             try directory.prepareNewLog()
             let origin = configuration.isJoining ? "joined" : "new cluster"
             let identity = Identity(member: configuration.member, cluster: configuration.cluster, origin: origin)
@@ -89,14 +89,14 @@ struct OpenedStores: @unchecked Sendable {
                     log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, hadOtherMembers: isForced))
             if isForced, let uncommitted { logEvent(.assumedCommitted(uncommitted.description)) }
             // The operator has chosen this member's state as the cluster's.
-            try DivergenceMarker.remove(in: directory)
+            try MarkerFile.diverged.remove(in: directory)
             // After a crash before this, forcing again removes no member.
-            try ForceMarker.create(in: directory)
+            try MarkerFile.forced.create(in: directory)
         } else if configuration.forcesNewCluster, !isNew {
-            logEvent(.forceIgnored(marker: ForceMarker.path(in: directory)))
+            logEvent(.forceIgnored(marker: MarkerFile.forced.path(in: directory)))
         }
-        let isDiverged = DivergenceMarker.exists(in: directory)
-        if isDiverged { logEvent(.divergedEarlier(marker: DivergenceMarker.path(in: directory))) }
+        let isDiverged = MarkerFile.diverged.exists(in: directory)
+        if isDiverged { logEvent(.divergedEarlier(marker: MarkerFile.diverged.path(in: directory))) }
         try applyCommittedRemovals(of: log, stateMachine, stateWriter, logEvent)
         let applied = stateMachine.applied.index
         let contents = StoredReplica.Log(

@@ -116,7 +116,7 @@ package final class ReplicaService: @unchecked Sendable {
     /// Prepares a snapshot for a member that is healing. The caller asks for one at a time, and closes its source.
     ///
     /// The log is not pinned for it. If the download outlasts the retained entries, Raft sends the member another snapshot.
-    package func makeHealingSnapshot(completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
+    package func makeHealingSnapshot(completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
         // The replica numbers its own copies from 1.
         files.makeSnapshot(number: 0, completion: completion)
     }

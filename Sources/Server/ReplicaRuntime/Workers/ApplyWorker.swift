@@ -40,7 +40,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is cancelled.
         case awaitFlush(CancellationToken, @Sendable (HistoryPosition?) -> Void)
         /// Replaces the state database with the staged snapshot. The log has already been reset to the snapshot.
-        case install(SnapshotManifest, done: @Sendable () -> Void)
+        case install(BackupManifest, done: @Sendable () -> Void)
         case stop
     }
 
@@ -334,7 +334,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     /// Reopens the state from the snapshot. Buffered changes are discarded with the old state, because the snapshot includes
     /// them.
-    private func install(_ manifest: SnapshotManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
+    private func install(_ manifest: BackupManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
         try reader.endRead()
         reader.close()
         v3Reads.suspend()
@@ -351,11 +351,11 @@ final class ApplyWorker: @unchecked Sendable {
         stateMachine.maxResponseBytes = old.maxResponseBytes
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
-        guard stateMachine.applied == manifest.position else {
+        guard stateMachine.applied == manifest.applied else {
             throw .corrupted(
                 file: statePath, location: "table state",
                 reason:
-                    "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.position.index)"
+                    "its applied index is \(stateMachine.applied.index), but the installed snapshot has index \(manifest.applied.index)"
             )
         }
         done()

@@ -11,5 +11,5 @@ import Storage
 struct IncomingSnapshot: Sendable {
     /// The received file.
     let path: String
-    let manifest: SnapshotManifest
+    let manifest: BackupManifest
 }

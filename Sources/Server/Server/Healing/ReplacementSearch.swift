@@ -62,7 +62,7 @@ struct ReplacementSearch {
         let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
         try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
         pauseMilliseconds = min(2 * pauseMilliseconds, 8000)
-        let manifest: SnapshotManifest
+        let manifest: BackupManifest
         do throws(StorageError) {
             manifest = try SnapshotFile.verify(
                 path, cluster: identity.cluster, cancellation: CancellationToken(when: client.isCancelled)
@@ -72,7 +72,7 @@ struct ReplacementSearch {
             if error.isCorruption { try? client.wait { try await download.reportDamage(as: identity) } }
             throw error
         }
-        let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.position.index)"
+        let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.applied.index)"
         return (try repair.accept(manifest), source)
     }
 

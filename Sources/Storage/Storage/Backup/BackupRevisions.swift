@@ -1,8 +1,9 @@
 import Auth
+import History
 import MVCC
 import SQLite
 
-/// Sequential access to the MVCC store of a verified backup, for exporting it.
+/// Sequential access to the MVCC store of a verified backup, for exporting or hashing it.
 package struct BackupRevisions {
     package let leases: [(id: Int64, seconds: Int64)]
     package let latestRevision: Int64
@@ -29,6 +30,18 @@ package struct BackupRevisions {
         // etcd can represent skipped revisions only as compacted ones.
         (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))
         leases = try mapErrors { () throws(SQLiteError) in try rows.leases() }.map { ($0.key, $0.value) }
+    }
+
+    /// Visits the keys of an uncompacted revision in order.
+    package func forEachKey(at revision: Int64, _ body: (KeyValue) -> Void) throws(StorageError) {
+        let empty = BufferSnapshot(
+            buffers: [], tombstones: [], storedRevision: latestRevision, latestRevision: latestRevision,
+            countIndex: RangeCountIndex(), pageCounts: PageCountCache())
+        let view = MergedView(empty, rows, stored: try mapErrors { () throws(SQLiteError) in try rows.counters() })
+        _ = try view.scan(KeySelection(.v3, prefix: []).range, at: revision, isDescending: false, withValues: true) {
+            body($0)
+            return true
+        }
     }
 
     /// Visits every uncompacted change in order. For a deletion, only `key` and `modified` are meaningful.

@@ -23,8 +23,8 @@ package struct DamageMarker {
         return ([directory.stateDatabase, path + "/tree.db"] + kept).first(where: FileOperations.exists)
     }
 
-    /// Whether the member has diverged, also if an interrupted healing has already moved the `DivergenceMarker`.
-    package var isDiverged: Bool { DivergenceMarker.exists(in: directory) || FileOperations.exists(path + "/diverged") }
+    /// Whether the member has diverged, also if an interrupted healing has already moved `MarkerFile.diverged`.
+    package var isDiverged: Bool { MarkerFile.diverged.exists(in: directory) || FileOperations.exists(path + "/diverged") }
 
     /// Whether an interrupted healing has begun to move the files.
     var hasFiles: Bool {
@@ -59,7 +59,7 @@ package struct DamageMarker {
 
     /// Moves the state database into the marker. The history of a diverged member always goes too, because it may be wrong.
     func setAside(withHistory: Bool) throws(StorageError) {
-        // The history moves first, because only the state database shows that it must. The `DivergenceMarker` moves last: until
+        // The history moves first, because only the state database shows that it must. `MarkerFile.diverged` moves last: until
         // then, the offline tools must see it beside the wrong files.
         let stateNames = (SnapshotFile.suffixes + ["-checkpoint"]).map { "tree.db" + $0 }
         let names = (withHistory || isDiverged ? ["history"] : []) + stateNames + ["diverged"]

@@ -13,7 +13,7 @@ package final class StateRepair {
         /// The file at `replacementPath`, whose last entry the log has too. The log stays as it is.
         case stateWithinLog
         /// The snapshot at `replacementPath`, after which the log starts again.
-        case stateBeyondLog(SnapshotManifest)
+        case stateBeyondLog(BackupManifest)
     }
 
     private let directory: DataDirectory
@@ -71,8 +71,8 @@ package final class StateRepair {
     }
 
     /// Checks that the verified snapshot at `replacementPath` fits the log.
-    package func accept(_ manifest: SnapshotManifest) throws(StorageError) -> Replacement {
-        let index = manifest.position.index
+    package func accept(_ manifest: BackupManifest) throws(StorageError) -> Replacement {
+        let index = manifest.applied.index
         guard index >= log.compactionPoint.position.index else {
             throw .rejected("its state ends at entry \(index), before the start of this member's log")
         }
@@ -83,7 +83,7 @@ package final class StateRepair {
             return .stateWithinLog
         }
         // As in Raft, a log that lacks a committed entry has nothing after it that could be committed.
-        guard index > log.committed, own?.position != manifest.position else {
+        guard index > log.committed, own?.position != manifest.applied else {
             throw .rejected("its entry \(index) differs from the one in this member's log")
         }
         return .stateBeyondLog(manifest)

@@ -11,12 +11,9 @@ package struct LogRepair {
 
     package init(_ directory: DataDirectory) { self.directory = directory }
 
-    /// Start-up reads only parts of the log, so it needs this file to learn of damage that the running member has found.
-    private var marker: String { directory.member + "/log-damaged" }
-
     /// Asks the next start for a repair, if `error` comes from damage to the log. Returns whether it did.
     package func request(after error: StorageError) -> Bool {
-        isConfirmedDamage(error) && (try? FileOperations.replace(marker, with: "")) != nil
+        isConfirmedDamage(error) && (try? MarkerFile.logDamaged.create(in: directory)) != nil
     }
 
     /// Runs `open`, which opens the stores, and repairs the log if that is requested or necessary. The caller holds the
@@ -34,9 +31,9 @@ package struct LogRepair {
                 return false
             }
         }
-        if FileOperations.exists(marker) {
+        if MarkerFile.logDamaged.exists(in: directory) {
             _ = repair()
-            try FileOperations.remove(marker)
+            try MarkerFile.logDamaged.remove(in: directory)
         }
         do { return try open() } catch {
             guard isConfirmedDamage(error), repair() else { throw error }

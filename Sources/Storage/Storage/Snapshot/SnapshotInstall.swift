@@ -20,7 +20,7 @@ package enum SnapshotInstall {
             let file = try Connection(path, as: .scratch)
             defer { file.close() }
             // The table is already gone if a full disk interrupted an earlier attempt.
-            try file.execute("DROP TABLE IF EXISTS snapshot")
+            try file.execute("DROP TABLE IF EXISTS backup")
         }
         FileOperations.copyPermissions(from: directory.stateDatabase, to: path)
         try FileOperations.synchronize(path)
@@ -110,7 +110,7 @@ extension LogStore {
     ///
     /// No entry that other members rely on is lost: the Raft core installs only a committed snapshot whose position is not in its
     /// log.
-    package func beginInstall(_ manifest: SnapshotManifest) throws(StorageError) {
+    package func beginInstall(_ manifest: BackupManifest) throws(StorageError) {
         let link = manifest.link
         guard link.position.index > committed else {
             throw .corrupted(

@@ -13,10 +13,9 @@ final class StateStream: @unchecked Sendable {
     private let frozen: FrozenState
     private let pages: CleanPages
 
-    /// - Parameter addManifest: Creates the manifest table, and returns what the caller needs to know about the file.
-    static func open<Manifest>(
-        _ frozen: FrozenState, _ cancellation: CancellationToken, addManifest: (Connection) throws(StorageError) -> Manifest
-    ) throws(StorageError) -> (source: CopySource, manifest: Manifest) {
+    static func open(
+        _ frozen: FrozenState, _ cancellation: CancellationToken, addManifest: (Connection) throws(StorageError) -> BackupManifest
+    ) throws(StorageError) -> (source: CopySource, manifest: BackupManifest) {
         try frozen.reading { () throws(StorageError) in
             let connection = try frozen.connect()
             connection.interrupt { cancellation.isCancelled || (try? frozen.requireFrozen()) == nil }

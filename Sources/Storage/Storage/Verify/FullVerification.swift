@@ -64,9 +64,9 @@ package final class FullVerification {
         self.directory = directory
         self.progress = progress
         reportRemovedWALs()
-        if DivergenceMarker.exists(in: directory) {
+        if MarkerFile.diverged.exists(in: directory) {
             report(
-                DivergenceMarker.path(in: directory), "the file",
+                MarkerFile.diverged.path(in: directory), "the file",
                 "this member's state differs from the majority's, so it serves no clients"
             )
         }

@@ -8,7 +8,7 @@ final class SimulatedFiles: ReplicaFiles {
     private let loop: SimulatedLoop
     private var lastReceived = 0
     /// The manifests of received snapshots by path, until they are installed or removed.
-    private var verified: [String: SnapshotManifest] = [:]
+    private var verified: [String: BackupManifest] = [:]
 
     init(_ loop: SimulatedLoop) { self.loop = loop }
 
@@ -35,8 +35,8 @@ final class SimulatedFiles: ReplicaFiles {
         if loop.world.running(loop.process) != nil { try? FileOperations.remove(path) }
     }
 
-    func makeBackup(number: Int, isThrottled: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
-        -> any RunningCopy
+    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+        -> any Cancellable
     {
         loop.execute { completion(.failure(CopyFailure("not simulated", isDiskFull: false))) }
         return SimulatedLoop.Handle()
@@ -45,7 +45,7 @@ final class SimulatedFiles: ReplicaFiles {
     // MARK: Sending
 
     /// Freezes the state in one step and reads it in a later one, so that flushes and checkpoints come between.
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any RunningCopy {
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
         loop.run(after: loop.random.within(1_000...10_000)) { [self] (member) throws(StorageError) in
             member.frozenStates[number] = try member.stateWriter.freeze(savingIn: loop.host.directory.transfer)
             loop.post(.stateDurable(member.stateWriter.durable.index))
@@ -60,11 +60,11 @@ final class SimulatedFiles: ReplicaFiles {
         OutgoingSnapshot, CopyFailure
     > {
         do {
-            let (bytes, manifest) = if let frozen { try stream(frozen) } else { try copy(number) }
+            let (bytes, manifest) = try copy(number, from: frozen)
             let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
             return .success(
                 OutgoingSnapshot(
-                    source: source, position: manifest.position, configuration: manifest.configuration,
+                    source: source, position: manifest.applied, configuration: manifest.configuration,
                     stateHash: manifest.stateHash))
         } catch .rejected(let reason) {
             loop.world.count("snapshots abandoned")
@@ -74,22 +74,24 @@ final class SimulatedFiles: ReplicaFiles {
         } catch { throw error }
     }
 
-    private func stream(_ frozen: FrozenState) throws(StorageError) -> ([UInt8], SnapshotManifest) {
-        let (source, manifest) = try SnapshotFile.stream(frozen, log: loop.host.directory.log, cluster: World.cluster)
-        loop.world.count("snapshots streamed")
-        do { return (try source.read(0, Int(source.size)), manifest) } catch {
-            throw error as? StorageError ?? .failed("\(error)")
-        }
-    }
-
-    private func copy(_ number: Int) throws(StorageError) -> ([UInt8], SnapshotManifest) {
+    private func copy(_ number: Int, from frozen: FrozenState?) throws(StorageError) -> ([UInt8], BackupManifest) {
         let directory = loop.host.directory
         let path = "\(directory.transfer)/outgoing-\(number)"
+        let copy = try PreparedCopy(
+            .snapshot(log: directory.log), of: directory.stateDatabase, frozen: frozen,
+            identity: Identity(member: loop.host.id, cluster: World.cluster, origin: ""), at: path)
+        if frozen != nil {
+            loop.world.count("snapshots streamed")
+            let source = try copy.open()
+            do { return (try source.read(0, Int(source.size)), copy.manifest) } catch {
+                throw error as? StorageError ?? .failed("\(error)")
+            }
+        }
+        // The simulated disk has no file descriptors, which `open` would need.
         defer { try? FileOperations.remove(path) }
-        let manifest = try SnapshotFile.make(
-            stateDatabase: directory.stateDatabase, log: directory.log, cluster: World.cluster, to: path)
+        try copy.save()
         guard let bytes = SimulatedDisk.files.read(path, 0, FileOperations.size(path) ?? 0) else { throw .rejected("unreadable") }
-        return (bytes, manifest)
+        return (bytes, copy.manifest)
     }
 
     // MARK: Receiving
@@ -133,11 +135,11 @@ final class SimulatedFiles: ReplicaFiles {
         }
     }
 
-    func takeVerified(_ path: String) -> SnapshotManifest? { verified.removeValue(forKey: path) }
+    func takeVerified(_ path: String) -> BackupManifest? { verified.removeValue(forKey: path) }
 }
 
 extension SnapshotCopy {
-    fileprivate init(_ path: String, _ manifest: SnapshotManifest) {
-        self.init(path: path, position: manifest.position, configuration: manifest.configuration, stateHash: manifest.stateHash)
+    fileprivate init(_ path: String, _ manifest: BackupManifest) {
+        self.init(path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash)
     }
 }

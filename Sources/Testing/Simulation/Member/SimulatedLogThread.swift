@@ -177,8 +177,8 @@ final class SimulatedLogThread: LogQueue {
         try SnapshotInstall.stage(path, in: member.directory)
         try member.log.beginInstall(manifest)
         recent = [:]
-        terms = (manifest.position.index, [])
-        member.applyThread.install(manifest.position)
+        terms = (manifest.applied.index, [])
+        member.applyThread.install(manifest.applied)
     }
 
     // MARK: Checks

@@ -5,11 +5,10 @@ import Storage
 /// The event loop of one process, with its clocks and the mailbox through which the threads report.
 final class SimulatedLoop: ReplicaTimers {
     /// A flag that stands for a timer or a running operation.
-    final class Handle: RunningCopy {
+    final class Handle: Cancellable {
         private(set) var isCancelled = false
 
         func cancel() { isCancelled = true }
-        func stopThrottling() {}
     }
 
     let process: MemberProcess

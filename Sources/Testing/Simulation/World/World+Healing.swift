@@ -110,9 +110,11 @@ extension World {
         for peer in random.shuffled(runningMembers)
         where !peer.replica.quarantine.isActive && !network.isBlocked(from: peer.id, to: host.id) {
             do throws(StorageError) {
-                _ = try SnapshotFile.make(
-                    stateDatabase: peer.directory.stateDatabase, log: peer.directory.log, cluster: World.cluster,
-                    to: repair.replacementPath)
+                try repair.discardReplacement()
+                try PreparedCopy(
+                    .snapshot(log: peer.directory.log), of: peer.directory.stateDatabase,
+                    identity: Identity(member: peer.id, cluster: World.cluster, origin: ""), at: repair.replacementPath
+                ).save()
                 return try repair.accept(SnapshotFile.verify(repair.replacementPath, cluster: World.cluster))
             } catch {
                 if disk.hasUnreportedFault(host.volume) { throw error }

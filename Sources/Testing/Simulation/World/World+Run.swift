@@ -143,7 +143,7 @@ extension World {
         case .forward(_, _, let term, let number, let payloads):
             return "term \(term) forward \(number), \(payloads.count) payloads"
         case .forwarded(_, _, let term, let number): return "term \(term) forwarded \(number)"
-        case .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: return "runtime message"
+        case .denied, .leaseRequest, .leaseResponse: return "runtime message"
         }
     }
 

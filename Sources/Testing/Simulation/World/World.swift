@@ -161,7 +161,7 @@ package final class World {
             guard case .append = raft.body else { return 0 }
         case .stateReport: return 0
         case .forward: break
-        case .forwarded, .outcomeRequest, .outcome, .leaseRequest, .leaseResponse: return 0
+        case .forwarded, .denied, .leaseRequest, .leaseResponse: return 0
         }
         return UInt64(PeerMessageCodec.maxSize(of: message))
     }

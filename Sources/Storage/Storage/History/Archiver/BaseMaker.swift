@@ -84,12 +84,10 @@ struct BaseMaker {
         let job = ArchiverJob(.base, on: host) { [freeze = host.freeze] (cancellation) throws(StorageError) in
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
             try FileOperations.remove(path)
-            if bytes > Self.maxCompactedBytes, let frozen = freeze(cancellation) {
-                try BackupFile.write(frozen, identity: identity, to: path, cancellation)
-            } else {
-                _ = try BackupFile.make(
-                    stateDatabase: stateDatabase, identity: identity, to: path, lock: lock, cancellation: cancellation)
-            }
+            let frozen = bytes > Self.maxCompactedBytes ? freeze(cancellation) : nil
+            try PreparedCopy(
+                .base, of: stateDatabase, frozen: frozen, identity: identity, at: path, lock: lock, cancellation: cancellation
+            ).save()
             let (_, state, timeline) = try BackupFile.readMetadata(path)
             return Copy(position: StateMark(state).position, timeline: timeline, bytes: FileOperations.size(path) ?? 0)
         }

@@ -23,6 +23,12 @@ package struct RecordedStore {
         staleness = files.unreadableAfterEnd.first?.error
     }
 
+    /// A verified backup, whose history is its one state.
+    package init(backup path: String) throws(StorageError) {
+        let reader = try StateReader(path: path, as: .immutable)
+        try self.init(nil, tail: nil, stored: (reader, StateMark(reader.state())))
+    }
+
     /// - Parameter reader: The directory's databases, or the error with which they failed to open. The history then takes their
     ///   place as far as it can.
     package init(_ directory: DataDirectory, reader: Result<DirectoryReader, StorageError>, progress: ProgressReport?)

@@ -1,0 +1,31 @@
+/// An empty file in `member/` whose presence is all that it says. It cannot be torn, and needs no free block on a full disk.
+package enum MarkerFile: String {
+    /// This member's state differs from the majority's, so a restart must not serve it again.
+    case diverged
+    /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were added
+    /// since, at every start.
+    case forced
+    /// The running member has found damage in the log, of which start-up reads only parts.
+    case logDamaged = "log-damaged"
+
+    package func path(in directory: DataDirectory) -> String { directory.member + "/" + rawValue }
+
+    package func exists(in directory: DataDirectory) -> Bool { FileOperations.exists(path(in: directory)) }
+
+    /// Creates the marker durably.
+    package func create(in directory: DataDirectory) throws(StorageError) {
+        if !exists(in: directory) { try FileOperations.createPrivateFile(path(in: directory)) }
+        for name in [path(in: directory), directory.member] { try FileOperations.synchronize(name) }
+    }
+
+    package func remove(in directory: DataDirectory) throws(StorageError) {
+        guard exists(in: directory) else { return }
+        try FileOperations.remove(path(in: directory))
+        try FileOperations.synchronize(directory.member)
+    }
+
+    /// Marks a copy that keeps the member's identity like its source. The copy has a new log.
+    package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
+        for marker in [diverged, forced] where marker.exists(in: source) { try marker.create(in: copy) }
+    }
+}
