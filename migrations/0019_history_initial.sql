@@ -57,9 +57,21 @@ CREATE TABLE changes(
     previous_modified   INTEGER,
     previous_version    INTEGER,
     previous_expiry     INTEGER,
-    value               BLOB,                 -- NULL while `created` is not: the same as log.value
-    previous_value      BLOB
+    value_change        INTEGER,              -- the row of `stored_values` that has the value; NULL: this change's own
+    previous_change     INTEGER,              -- the row of `stored_values` that has the previous value; NULL: see previous_value
+    options_start       INTEGER,              -- the value's place in log.options, from 1, for the further puts of a transaction
+    options_length      INTEGER,
+    value               BLOB,                 -- only if the segment has it nowhere else
+    previous_value      BLOB                  -- likewise
 ) STRICT;
+
+-- The values that changes may refer to. References do not chain, and an invalid one gives NULL.
+CREATE VIEW stored_values AS
+SELECT change,
+       CASE WHEN options_start IS NULL THEN coalesce(changes.value, log.value)
+           WHEN options_start > 0 AND options_length BETWEEN 1 AND length(options) - options_start + 1
+           THEN substr(options, options_start, options_length) END AS value
+FROM changes JOIN log USING ("index") WHERE created IS NOT NULL AND value_change IS NULL;
 
 -- Views for the sqlite3 shell. Keys and values are shown as text; `raw_history` has their bytes.
 CREATE VIEW raw_history AS
@@ -72,8 +84,9 @@ SELECT changes."index",
            WHEN 6 THEN 'compareAndDelete' WHEN 7 THEN 'expire' WHEN 8 THEN 'refresh' WHEN 9 THEN 'put' WHEN 10 THEN 'revoke'
            ELSE 'action ' || action END AS action,
        key,
-       CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END AS value,
-       previous_value,
+       (SELECT value FROM stored_values AS stored WHERE stored.change = coalesce(changes.value_change, changes.change)) AS value,
+       coalesce(previous_value, (SELECT value FROM stored_values AS stored WHERE stored.change = changes.previous_change))
+           AS previous_value,
        -- `client` is "user@address" or "address"; a user name may contain "@".
        CASE WHEN client GLOB '?*@@' THEN substr(client, 1, length(client) - 2)
            WHEN client GLOB '?*@?*' THEN substr(client, 1, length(rtrim(client, replace(client, '@', ''))) - 1) END AS user,

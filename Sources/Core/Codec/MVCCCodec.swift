@@ -107,6 +107,15 @@ package enum MVCCCodec {
         return reader.isAtEnd ? command : nil
     }
 
+    /// The places in `payload.options` of the values that a transaction may put, by key. `payload.value` is not among them.
+    package static func valueRanges(in payload: EntryPayload) -> [[UInt8]: [Range<Int>]] {
+        guard payload.kind == EntryKind.revisions.rawValue, payload.operation == Kind.txn.rawValue else { return [:] }
+        var reader = OperationReader(payload)
+        reader.valueRanges = [:]
+        _ = reader.readTxn(depth: 1)
+        return reader.valueRanges ?? [:]
+    }
+
     /// The command if it is a revoke, an expiry or a checkpoint. Other payloads are not decoded.
     package static func decodeLeaseChange(_ payload: EntryPayload) -> MVCCCommand? {
         let kind = Kind(rawValue: payload.operation)

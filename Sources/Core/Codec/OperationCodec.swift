@@ -121,11 +121,15 @@ struct OperationReader {
     private let key: [UInt8]
     private let value: [UInt8]
     private var partsLeft = MVCCCodec.maxParts
+    private let size: Int
+    /// Unless nil, collects `MVCCCodec.valueRanges`.
+    var valueRanges: [[UInt8]: [Range<Int>]]?
 
     init(_ payload: EntryPayload) {
         reader = ByteReader(payload.options)
         key = payload.path
         value = payload.value
+        size = payload.options.count
     }
 
     var isAtEnd: Bool { reader.isAtEnd }
@@ -207,6 +211,10 @@ struct OperationReader {
         switch reader.readByte().flatMap(MVCCCodec.Kind.init(rawValue:)) {
         case .put:
             guard let key = read(or: key), let value = read(or: value) else { return nil }
+            if valueRanges != nil, value != self.value {
+                let end = size - reader.remaining
+                valueRanges?[key, default: []].append(end - value.count..<end)
+            }
             return readRest(of: PutRequest(key: key, value: value)).map { .put($0) }
         case .delete: return readDelete().map { .delete($0) }
         case .range: return readRange().map { .range($0) }

@@ -9,6 +9,22 @@ import Testing
 
 @Suite("The page size of segments")
 struct SegmentPageSizeTests {
+    private func pageBytes(_ header: [UInt8]) -> Int { Int(header[16]) << 8 | Int(header[17]) << 16 }
+
+    @Test func secondLargeFlushInARowStartsANewSegment() throws {
+        let temporary = try TemporaryDirectory()
+        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        fixture.stateMachine.isRecording = true
+        fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
+        for (index, isLarge) in zip(UInt64(1)..., [false, true, false, true, true, true]) {
+            let put = PutRequest(key: [1], value: [UInt8](repeating: 7, count: isLarge ? SegmentWriter.largeFlushBytes : 1))
+            let payload = MVCCCodec.encode(.operation(.put(put)), time: 1, client: [], request: index)
+            _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+            try fixture.flush()
+        }
+        #expect(HistoryFile.all(in: directory).map(\.start).sorted() == [0, 4])
+    }
+
     @Test func largeFlushGetsLargePagesWithChecksumsUntilTheLoadFalls() throws {
         let temporary = try TemporaryDirectory()
         let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
@@ -24,7 +40,7 @@ struct SegmentPageSizeTests {
         #expect(segments.map(\.header.end.index) == [101, 110])
         // The page size and the bytes reserved for the checksum (sqlite.org/fileformat2.html#the_database_header).
         let headers = try segments.map { [UInt8](try Data(contentsOf: URL(fileURLWithPath: $0.path)).prefix(100)) }
-        #expect(headers.map { Int($0[16]) << 8 } == [32768, 4096] && headers.map { $0[20] } == [8, 8])
+        #expect(headers.map { pageBytes($0) } == [65536, 4096] && headers.map { $0[20] } == [8, 8])
         for segment in segments { try segment.open().verify() }
     }
 
@@ -44,7 +60,7 @@ struct SegmentPageSizeTests {
         }
         let segments = SegmentCatalog(directory: directory).list().segments
         #expect(segments.map(\.header.end.index) == [10, 11])
-        #expect(try segments.map { Int(try Data(contentsOf: URL(fileURLWithPath: $0.path))[16]) << 8 } == [4096, 32768])
+        #expect(try segments.map { pageBytes([UInt8](try Data(contentsOf: URL(fileURLWithPath: $0.path)))) } == [4096, 65536])
         for segment in segments { try segment.open().verify() }
     }
 }

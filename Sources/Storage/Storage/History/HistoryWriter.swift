@@ -31,12 +31,15 @@ package final class HistoryWriter: @unchecked Sendable {
     }
 
     package struct Limits: Equatable, Sendable {
+        /// Each segment repeats one previous value of every key that it changes, so larger segments repeat less.
+        package static let maxSegmentBytes = 256 << 20
+
         /// A segment of this size takes no further flush.
         package var segmentBytes: Int
         /// A flush whose rows are larger is not recorded.
         package var flushBytes: Int
 
-        package init(segmentBytes: Int = 64 << 20, flushBytes: Int = .max) {
+        package init(segmentBytes: Int = Limits.maxSegmentBytes, flushBytes: Int = .max) {
             (self.segmentBytes, self.flushBytes) = (segmentBytes, flushBytes)
         }
     }
@@ -121,7 +124,7 @@ package final class HistoryWriter: @unchecked Sendable {
         let limits = limits.withLock { $0 }
         guard limits.flushBytes > 0 else { throw .diskFull("the history has no space left") }
         if let segment = segment?.writer, segment.end == start, segment.bytes < limits.segmentBytes,
-            segment.hasSuitablePages(for: buffer),
+            segment.isSuitable(for: buffer),
             segment.timeline == Timeline.unassigned || segment.timeline == buffer.timeline
         {
             // If another program holds a lock on the file, or has damaged it, a new segment still works.

@@ -339,7 +339,9 @@ package final class Segment {
         """
         SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,
             previous_modified, previous_version, previous_expiry,
-            CASE WHEN created IS NOT NULL THEN coalesce(changes.value, log.value) END, previous_value, time, client,
+            (SELECT value FROM stored_values AS stored WHERE stored.change = coalesce(changes.value_change, changes.change)),
+            coalesce(previous_value, (SELECT value FROM stored_values AS stored WHERE stored.change = changes.previous_change)),
+            time, client,
             (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1),
             CASE WHEN api = 2 THEN substr(options, 1, 9) END
         FROM changes JOIN log USING ("index") WHERE change = ?
@@ -353,7 +355,8 @@ package final class Segment {
             defer { row.reset() }
             guard try row.step(), let index = UInt64(exactly: row.integer(0)), (0..<max(0, number)).contains(row.integer(17)),
                 let space = UInt8(exactly: row.integer(1)).flatMap(KeySpace.init(rawValue:)),
-                let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:))
+                let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:)),
+                row.isNull(5) == row.isNull(13), row.isNull(9) == row.isNull(14)
             else { throw Segment.corruption(connection, "table changes, row \(number)", "it is missing or invalid") }
             let requester = Requester(row.bytes(16))
             return KeyChange(

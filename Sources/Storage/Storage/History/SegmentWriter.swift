@@ -3,6 +3,7 @@ import History
 import MVCC
 import Raft
 import SQLite
+import V2Store
 
 /// Appends to one open segment. Confined to one thread at a time.
 final class SegmentWriter {
@@ -18,28 +19,36 @@ final class SegmentWriter {
     private let insertState: Statement
     private let updateHeader: Statement
     private var changeCount: Int64 = 0
+    private var keyBytes = 0
     /// The bytes that the running transaction may still add.
     private var allowance = 0
     private let hasLargePages: Bool
-    private var smallFlushes = 0
+    /// The number of flushes in a row that the other page size would have suited.
+    private var unsuitedFlushes = 0
+    private var values = SegmentValues()
     private var hasKeyIndex = false
 
     /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone. Updates of
     /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
     static let largeFlushBytes = 1 << 20
     private static let largeFlushDeletions = 10_000
-    private static let largePageBytes = 32 << 10
+    private static let largePageBytes = 64 << 10
     private static let maxSmallFlushes = 100
+    /// Bounds the memory of `values`, and of sorting the keys when the segment is closed.
+    private static let maxChanges: Int64 = 250_000
+    private static let maxKeyBytes = 32 << 20
 
     /// Whether a segment that starts with `buffer` gets large pages.
     static func needsLargePages(_ buffer: WriteBuffer) -> Bool {
         buffer.totalBytes >= largeFlushBytes || buffer.largeDeletionKeys >= largeFlushDeletions
     }
 
-    /// False if a new segment is cheaper: for a large deletion, or because the load has fallen and each commit writes several
-    /// large pages twice.
-    func hasSuitablePages(for buffer: WriteBuffer) -> Bool {
-        hasLargePages ? smallFlushes < Self.maxSmallFlushes : buffer.largeDeletionKeys < Self.largeFlushDeletions
+    /// False if a new segment is cheaper. Small pages are poorly filled under load; without load, each commit writes several large
+    /// pages twice. A key index would be updated at random places.
+    func isSuitable(for buffer: WriteBuffer) -> Bool {
+        guard !hasKeyIndex, changeCount < Self.maxChanges, keyBytes < Self.maxKeyBytes else { return false }
+        if hasLargePages { return unsuitedFlushes < Self.maxSmallFlushes }
+        return buffer.largeDeletionKeys < Self.largeFlushDeletions && (unsuitedFlushes == 0 || !Self.needsLargePages(buffer))
     }
 
     /// Creates the file. It counts as empty until the first `append` has committed.
@@ -48,7 +57,7 @@ final class SegmentWriter {
         (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
         self.hasLargePages = hasLargePages
         if hasLargePages {
-            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA page_size=\(Self.largePageBytes)") }
+            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16") }
         }
         do { _ = try Migrator.migrate(connection, Schema.history) } catch { throw StorageError(error) }
         func prepare(_ sql: String) throws(StorageError) -> Statement {
@@ -58,7 +67,7 @@ final class SegmentWriter {
             "INSERT INTO \(table) VALUES (\(Array(repeating: "?", count: columns).joined(separator: ", ")))"
         }
         insertEntry = try prepare(insert(into: "log", columns: 17))
-        insertChange = try prepare(insert(into: "changes", columns: 16))
+        insertChange = try prepare(insert(into: "changes", columns: 20))
         insertState = try prepare(insert(into: "states", columns: 6))
         updateHeader = try prepare(
             """
@@ -85,7 +94,7 @@ final class SegmentWriter {
         // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
         connection.releaseCacheMemory()
         allowance = maxBytes
-        if buffer.totalBytes < Self.largeFlushBytes { smallFlushes += 1 }
+        unsuitedFlushes = Self.needsLargePages(buffer) == hasLargePages ? 0 : unsuitedFlushes + 1
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
         defer { connection.rollBack() }
@@ -131,12 +140,13 @@ final class SegmentWriter {
                 nextTombstone += 1
             }
         }
-        if !revisions.tombstones.isEmpty { try prepareForLargeDeletion() }
+        if !revisions.tombstones.isEmpty, buffer.largeDeletionKeys >= Self.largeFlushDeletions { try prepareForLargeDeletion() }
         for entry in recording.entries {
             for offset in nodesStart..<entry.nodesEnd { try put(recording.nodes[offset], of: entry, in: buffer, stored) }
             for offset in changesStart..<entry.changesEnd {
                 try putTombstones(before: offset, of: entry)
-                try put(revisions.changes[offset], of: entry, in: revisions, stored)
+                let number = revisions.number(at: offset, after: revisions.tombstones[..<nextTombstone].last)
+                try put(revisions.changes[offset], number: number, of: entry, in: revisions, stored)
             }
             try putTombstones(before: entry.changesEnd, of: entry)
             try spend(entry.entry.payload.size)
@@ -157,11 +167,14 @@ final class SegmentWriter {
     private func put(_ change: Recording.NodeChange, of entry: Recording.Entry, in buffer: WriteBuffer, _ stored: StateReader)
         throws(StorageError)
     {
+        func version(_ node: TreeNode) -> SegmentValues.Version {
+            SegmentValues.Version(number: Int64(clamping: node.modified), state: KeyState(node))
+        }
         switch change {
         case .node(let path, let keysIndex, let before, let after):
             try put(
-                .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: before.map(KeyState.init),
-                after: after.map(KeyState.init))
+                .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: before.map(version),
+                after: after.map(version))
         case .storedSubtree(let offset, let keysIndex):
             let removal = buffer.deferredRemovals[offset]
             var failure: StorageError?
@@ -169,17 +182,18 @@ final class SegmentWriter {
                 guard failure == nil, removal.includes(path) else { return }
                 do throws(StorageError) {
                     try put(
-                        .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: KeyState(node), after: nil)
+                        .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: version(node), after: nil)
                 } catch { failure = error }
             }
             if let failure { throw failure }
         }
     }
 
-    private func put(_ change: MVCCChange, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader)
+    /// - Parameter number: Its MVCC change number. Nothing refers to a deletion, which therefore needs none.
+    private func put(_ change: MVCCChange, number: Int64 = 0, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader)
         throws(StorageError)
     {
-        var before: KeyState?
+        var before: SegmentValues.Version?
         if !change.isNew {
             let previous = try mapErrors { () throws(SQLiteError) -> KeyValue? in
                 if let buffered = buffer[change.previous] { return buffered.state }
@@ -189,21 +203,22 @@ final class SegmentWriter {
                 throw .corrupted(
                     file: stored.connection.path, location: "table revisions", reason: "change \(change.previous) is missing")
             }
-            before = KeyState(previous)
+            before = SegmentValues.Version(number: change.previous, state: KeyState(previous))
         }
         let isPut = change.version != 0
         try put(
             .v3, change.key.bytes, isPut ? .put : entry.action, change.revision, of: entry, before: before,
-            after: isPut ? KeyState(change.state) : nil)
+            after: isPut ? SegmentValues.Version(number: number, state: KeyState(change.state)) : nil)
     }
 
     private func put(
         _ space: KeySpace, _ key: [UInt8], _ action: ChangeAction, _ revision: Int64, of entry: Recording.Entry,
-        before: KeyState?, after: KeyState?
+        before: SegmentValues.Version?, after: SegmentValues.Version?
     ) throws(StorageError) {
-        let ownValue = after.flatMap { $0.value == entry.entry.payload.value ? nil : $0.value }
-        try spend(64 + key.count + (ownValue?.count ?? 0) + (before?.value.count ?? 0))
         changeCount += 1
+        keyBytes += key.count
+        let (previous, value) = values.place(before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
+        try spend(64 + key.count + (value?.bytes?.count ?? 0) + (previous?.bytes?.count ?? 0))
         try mapErrors { () throws(SQLiteError) in
             let row = insertChange
             try row.bind(1, changeCount)
@@ -212,10 +227,14 @@ final class SegmentWriter {
             try row.bind(4, blob: key)
             try row.bind(5, Int64(action.rawValue))
             try row.bind(6, revision)
-            try bind(after, of: space, from: 7)
-            try bind(before, of: space, from: 11)
-            if let ownValue { try row.bind(15, blob: ownValue) } else { try row.bindNull(15) }
-            if let before { try row.bind(16, blob: before.value) } else { try row.bindNull(16) }
+            try bind(after?.state, of: space, from: 7)
+            try bind(before?.state, of: space, from: 11)
+            try row.bind(15, value?.change)
+            try row.bind(16, previous?.change)
+            try row.bind(17, value?.range.map { Int64($0.lowerBound + 1) })
+            try row.bind(18, value?.range.map { Int64($0.count) })
+            if let bytes = value?.bytes { try row.bind(19, blob: bytes) } else { try row.bindNull(19) }
+            if let bytes = previous?.bytes { try row.bind(20, blob: bytes) } else { try row.bindNull(20) }
             try row.run()
         }
     }

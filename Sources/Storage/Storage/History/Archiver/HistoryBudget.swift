@@ -47,7 +47,7 @@ package struct HistoryBudget: Equatable, Sendable {
     /// because it would displace all other history first.
     package func limits(isArchiving: Bool) -> HistoryWriter.Limits {
         HistoryWriter.Limits(
-            segmentBytes: min(max(allowedBytes / 8, 128 << 10), 64 << 20),
+            segmentBytes: min(max(allowedBytes / 8, 128 << 10), HistoryWriter.Limits.maxSegmentBytes),
             flushBytes: min(recordableBytes, isArchiving ? .max : maxBytes) / 4 * 3)
     }
 

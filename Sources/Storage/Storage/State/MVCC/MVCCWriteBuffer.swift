@@ -95,7 +95,7 @@ struct MVCCWriteBuffer: Sendable {
     /// The number of the element of `changes` at `offset`.
     ///
     /// - Parameter tombstone: The last one before it.
-    private func number(at offset: Int, after tombstone: RangeTombstone?) -> Int64 {
+    func number(at offset: Int, after tombstone: RangeTombstone?) -> Int64 {
         tombstone.map { $0.end + Int64(offset - $0.offset) } ?? first + Int64(offset)
     }
 
