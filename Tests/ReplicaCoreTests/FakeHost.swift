@@ -21,7 +21,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var monotonic: Int64 = 1_000_000_000
     var run: UInt64 = 1000
     var isBacklogged = false
-    let rejectsWrites = false
+    var pendingBytesAllowed = Int.max
     private(set) var logEvents: [ReplicaLogEvent] = []
     var endOfTick: [() -> Void] = []
     var timers: [() -> Void] = []

@@ -65,6 +65,19 @@ struct WorkSliceTests {
         #expect(failed == 2)
     }
 
+    @Test func deletionPassesOnlyTheHeldPutsOfOtherKeys() {
+        let replica = host.makeReplica(voters: 3)
+        host.pendingBytesAllowed = 0
+        _ = replica.writes.propose(.operation(.put(PutRequest(key: [1], value: []))), client: []) { _ in }
+        _ = replica.writes.propose(.operation(.delete(DeleteRequest(KeyRange([1])))), client: []) { _ in }
+        #expect(replica.proposals.count == 0)
+        _ = replica.writes.propose(.operation(.delete(DeleteRequest(KeyRange([2])))), client: []) { _ in }
+        #expect(replica.proposals.count == 1)
+        host.pendingBytesAllowed = .max
+        replica.work.perform { replica.proposals.failTimedOut(at: host.monotonic) }
+        #expect(replica.proposals.count == 3)
+    }
+
     @Test func timeoutsAreSpreadOverSeveralTicks() {
         let replica = host.makeReplica(voters: 3)
         replica.start {}

@@ -167,7 +167,7 @@ struct V3LargeDeletionTests {
         #expect(remaining < 20 && response.contains("\"deleted\":\"\(3020 - remaining)\""), "\(response)")
     }
 
-    @Test("During a long flush, puts are buffered and then rejected, and reads and deletions go on", arguments: [false, true])
+    @Test("During a long flush, puts are buffered and then wait, and reads and deletions go on", arguments: [false, true])
     func longFlushDoesNotBlockReads(isKilled: Bool) throws {
         let testDir = try TestDirectory()
         let environment = [
@@ -180,13 +180,16 @@ struct V3LargeDeletionTests {
         _ = try #require(try client.call("kv/deleterange", range))
         try #require(eventually { server.log.contains("writing the deletion of 500 keys") })
 
-        var written = 0
-        while written < 100, try client.put("/new/\(written)", String(repeating: "v", count: 16 << 10)) != nil { written += 1 }
         // Eight values fill an ordinary buffer.
-        #expect((56..<72).contains(written))
-        let rejected = try server.client().request("POST", "/v3/kv/put", json: #"{"key":"YQ=="}"#)
-        #expect(String(decoding: rejected.body, as: UTF8.self).contains("too many requests"))
-        #expect(try !server.client().put("/v2", "1").isSuccess)
+        let value = String(repeating: "v", count: 16 << 10)
+        for number in 0..<56 { _ = try #require(try client.put("/new/\(number)", value)) }
+        let waiting = try (56..<100).map { number in
+            let json = #"{"key":"\#(V3JSONClient.base64("/new/\(number)"))","value":"\#(V3JSONClient.base64(value))"}"#
+            let socket = try Socket(connectingTo: server.port, timeoutSeconds: 120)
+            try socket.send(Array("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8))
+            return socket
+        }
+        try #require(try eventually { try client.range("/new/").states.count >= 62 })
         #expect(try client.range("/k/").states.isEmpty && client.range("/new/0").states.count == 1)
         #expect(try client.call("kv/deleterange", ["key": V3JSONClient.base64("/new/0")]) != nil)
         #expect(!server.log.contains("wrote the deletion"))
@@ -196,9 +199,14 @@ struct V3LargeDeletionTests {
             try server.restart(environment: Self.environment)
             client = V3JSONClient(port: server.port)
         }
-        #expect(try eventually(within: 120) { try client.put("/last", "1") != nil })
+        for socket in waiting where !isKilled {
+            let response = String(decoding: try socket.receive(), as: UTF8.self)
+            try #require(response.hasPrefix("HTTP/1.1 200"), "\(response)")
+        }
+        #expect(try client.put("/last", "1") != nil)
         let now = try client.range("/new/")
-        #expect(now.states.count == written - 1 && now.revision == filled + Int64(written) + 3)
+        #expect(isKilled ? (61..<72).contains(now.states.count) : now.states.count == 99)
+        #expect(now.revision == filled + Int64(now.states.count) + 4)
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 

@@ -51,29 +51,27 @@ struct FlushPolicyTests {
         #expect(FlushPolicy(changes: changes, bytes: 0, overheadPerChange: 77).measuredOverhead(writtenBytes: 1 << 20) == 77)
     }
 
-    private let long = RunningFlush(deletedKeys: 1_000_000)
-
     @Test("The headroom grows with the deleted keys, and halves with each later flush")
     func headroomFollowsLargeDeletions() {
-        #expect([0, 10_000, 30_000, 50_000_000].map { RunningFlush(deletedKeys: $0).headroom } == [1, 2, 4, 8])
-        let flushes = sequence(first: long) { RunningFlush(after: $0) }
-        #expect(flushes.prefix(5).map(\.headroom) == [8, 4, 2, 1, 1])
+        #expect([0, 10_000, 30_000, 50_000_000].map { FlushPolicy.headroom(deletedKeys: $0) } == [1, 2, 4, 8])
+        #expect([8, 4, 2, 1].map { FlushPolicy.headroom(deletedKeys: 0, after: $0) } == [4, 2, 1, 1])
     }
 
-    @Test("Only behind a very large deletion are writes rejected, and before applying has to wait")
-    func writesAreRejectedBeforeApplyWaits() {
-        let policies = [127, 128, 144].map { FlushPolicy(changes: 60_000, bytes: $0 << 20, running: long) }
-        #expect(policies.map(\.rejectsWrites) == [false, true, true] && policies.map(\.blocksApply) == [false, false, true])
-        #expect(!FlushPolicy(changes: 60_000, bytes: 144 << 20, running: RunningFlush(after: long)).rejectsWrites)
+    @Test("Only behind a large deletion are writes held back, and before applying has to wait")
+    func writesAreHeldBeforeApplyWaits() {
+        let policies = [127, 128, 144].map { FlushPolicy(changes: 60_000, bytes: $0 << 20, headroom: 8) }
+        #expect(policies.map(\.pendingBytesAllowed) == [1 << 20, 0, 0])
+        #expect(policies.map(\.blocksApply) == [false, false, true])
+        #expect(FlushPolicy(changes: 60_000, bytes: 144 << 20).pendingBytesAllowed == .max)
     }
 
     @Test func smallDiskOrHistoryLimitsTheHeadroom() {
         let policies = [
-            FlushPolicy(changes: 20, bytes: 2 << 20, bytesAllowed: 2 << 20, running: long),
-            FlushPolicy(changes: 100_000, bytes: 1 << 20, bytesAllowed: 64 << 20, running: long),
-            FlushPolicy(changes: 20, bytes: 32 << 20, historyBytesAllowed: 96 << 20, running: long),
+            FlushPolicy(changes: 20, bytes: 2 << 20, bytesAllowed: 2 << 20, headroom: 8),
+            FlushPolicy(changes: 100_000, bytes: 1 << 20, bytesAllowed: 64 << 20, headroom: 8),
+            FlushPolicy(changes: 20, bytes: 32 << 20, historyBytesAllowed: 96 << 20, headroom: 8),
         ]
-        for policy in policies { #expect(policy.rejectsWrites && !policy.blocksApply) }
+        for policy in policies { #expect(policy.pendingBytesAllowed == 0 && !policy.blocksApply) }
     }
 
     @Test("On a small disk, the dirty pages of a buffer are limited too")

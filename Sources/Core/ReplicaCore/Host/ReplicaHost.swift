@@ -85,8 +85,9 @@ package protocol LogQueue: AnyObject {
 package protocol StateQueue: AnyObject {
     /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.
     var isBacklogged: Bool { get }
-    /// Whether writes that add data must be rejected, because applying them would soon wait for a long flush, and reads with it.
-    var rejectsWrites: Bool { get }
+    /// During a long flush, the size of pending proposals from which writes that add data must wait; 0 once the write buffer is
+    /// full. Otherwise applying them would wait for the flush, and all reads with it.
+    var pendingBytesAllowed: Int { get }
     /// The size of the state database, and the part of it that is in use. Changes that are not yet flushed count too.
     var storeBytes: (total: UInt64, inUse: UInt64) { get }
     /// Result: one or more `applied`.

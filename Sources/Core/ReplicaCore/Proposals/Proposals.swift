@@ -3,7 +3,7 @@ import Raft
 
 /// The proposals of this member from admission to completion, with the timers of group commit.
 package final class Proposals: ReplicaComponent {
-    /// A write that waits until earlier ones have completed.
+    /// A write that waits until earlier ones have completed, or a long flush has ended.
     private struct QueuedWrite {
         let payload: EntryPayload
         let addsData: Bool
@@ -18,8 +18,10 @@ package final class Proposals: ReplicaComponent {
     /// In the order of arrival, not by caller: the deletion that undoes a cancelled Lock call must not overtake, or be overtaken.
     /// The memory budget or a `RequestWindow` bounds it.
     private var queued = WaitList<QueuedWrite>()
-    /// When an entry was last applied, in monotonic nanoseconds. A queued write's timeout starts again each time, so that it
-    /// outlasts an overload, but not the loss of the quorum.
+    /// The number of queued writes for each `EntryPayload.path`.
+    private var queuedPaths: [[UInt8]: Int] = [:]
+    /// When an entry was last applied or a flush last held writes back, in monotonic nanoseconds. A queued write's timeout starts
+    /// again each time, so that it outlasts an overload, but not the loss of the quorum.
     private var lastProgress: Int64 = 0
     /// Ends the delay of a batch, at `timerDue` in monotonic nanoseconds.
     private var timer: (any Cancellable)?
@@ -41,8 +43,7 @@ package final class Proposals: ReplicaComponent {
 
     // MARK: Admission
 
-    /// Only writes that add data are rejected behind a long flush. Clients release a lock only once.
-    func acceptsWrite(addsData: Bool) -> Bool { !(addsData && stateQueue.rejectsWrites) }
+    private var isHeldByFlush: Bool { tracker.bytes >= stateQueue.pendingBytesAllowed }
 
     /// Withdrawn and timed-out proposals count too, until the log thread has written them.
     private func hasCapacity(for payload: EntryPayload) -> Bool {
@@ -51,27 +52,31 @@ package final class Proposals: ReplicaComponent {
 
     /// Proposes an accepted write, now or when there is capacity.
     func submit(_ payload: EntryPayload, addsData: Bool, _ completion: ProposalTracker.Completion) {
-        if queued.count == 0, hasCapacity(for: payload) { return propose(payload, completion) }
+        // Clients release a lock only once, so a deletion passes the puts of other keys that wait for a flush.
+        let isNext = isHeldByFlush ? !addsData && queuedPaths[payload.path] == nil : queued.count == 0
+        if isNext, hasCapacity(for: payload) { return propose(payload, completion) }
+        queuedPaths[payload.path, default: 0] += 1
         let write = QueuedWrite(payload: payload, addsData: addsData, start: timers.monotonic, completion: completion)
         queued.add(payload.request, deadline: write.start + context.requestTimeout, write)
     }
 
     private func proposeQueued() {
-        var rejected = 0
-        while rejected < WorkSlice.count, let write = queued.oldest(), hasCapacity(for: write.payload) {
+        while let write = queued.oldest(), hasCapacity(for: write.payload), !(write.addsData && isHeldByFlush) {
             _ = queued.remove(write.payload.request)
-            if acceptsWrite(addsData: write.addsData) {
-                let timeout = max(0, lastProgress - write.start) + context.requestTimeout
-                tracker.add(write.payload, start: write.start, timeout: timeout, write.completion)
-                addToBatch(write.payload)
-            } else {
-                rejected += 1
-                failDequeued(write, .overloaded)
-            }
+            releasePath(of: write)
+            let timeout = max(0, lastProgress - write.start) + context.requestTimeout
+            tracker.add(write.payload, start: write.start, timeout: timeout, write.completion)
+            addToBatch(write.payload)
         }
     }
 
+    private func releasePath(of write: QueuedWrite) {
+        let path = write.payload.path
+        if let count = queuedPaths.removeValue(forKey: path), count > 1 { queuedPaths[path] = count - 1 }
+    }
+
     private func failDequeued(_ write: QueuedWrite, _ reason: Unavailable) {
+        releasePath(of: write)
         metrics.counters.proposalsFailed += 1
         work.add(ProposalTracker.failure(of: write.completion, reason, RequestTiming(submitted: write.start, proposed: nil)))
     }
@@ -165,13 +170,14 @@ package final class Proposals: ReplicaComponent {
 
     /// Withdraws a proposal whose client has disconnected. Starts an update if it needs one.
     func withdraw(_ request: UInt64) {
-        _ = queued.remove(request)
+        if let write = queued.remove(request) { releasePath(of: write) }
         let withdrawn = tracker.withdraw(request)
         if withdrawn != .notPending { metrics.counters.proposalsFailed += 1 }
         if withdrawn == .proposed { work.perform { raft.step(.abandoned([request])) } }
     }
 
     func failTimedOut(at now: Int64) {
+        if stateQueue.pendingBytesAllowed == 0, raft.leader != .none { lastProgress = now }
         if now - lastProgress >= context.requestTimeout {
             for write in queued.removeExpired(at: now) { failDequeued(write, .timedOut) }
         }

@@ -65,7 +65,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     // MARK: The state
 
     var isBacklogged: Bool { threads?.applyWorker.isBacklogged ?? true }
-    var rejectsWrites: Bool { threads?.applyWorker.rejectsWrites ?? false }
+    var pendingBytesAllowed: Int { threads?.applyWorker.pendingBytesAllowed ?? .max }
 
     var storeBytes: (total: UInt64, inUse: UInt64) {
         guard let threads else { return (0, 0) }

@@ -52,11 +52,11 @@ final class ApplyWorker: @unchecked Sendable {
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
     /// Whether there has been significant write traffic recently. Callable from any thread.
     var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
-    private let isRejecting = Atomic<Bool>(false)
-    /// `FlushPolicy.rejectsWrites`. Callable from any thread.
-    var rejectsWrites: Bool { isRejecting.load(ordering: .relaxed) }
-    /// The last flush that was started.
-    private var lastFlush = RunningFlush()
+    private let pendingAllowed = Atomic<Int>(.max)
+    /// `StateQueue.pendingBytesAllowed`. Callable from any thread.
+    var pendingBytesAllowed: Int { pendingAllowed.load(ordering: .relaxed) }
+    /// `FlushPolicy.headroom` for the last flush that was started.
+    private var headroom = 1
     private var stateMachine: StateMachine
     private var reader: StateReader
     private let statePath: String
@@ -106,7 +106,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private var flushPolicy: FlushPolicy {
         var policy = flushWorker.policy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes)
-        policy.running = lastFlush
+        policy.headroom = headroom
         return policy
     }
 
@@ -437,7 +437,7 @@ final class ApplyWorker: @unchecked Sendable {
         let (age, idle) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
         guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
         (bufferingSince, lastFlushAt) = (nil, now)
-        lastFlush = RunningFlush(deletedKeys: buffer.largeDeletionKeys, after: lastFlush)
+        headroom = FlushPolicy.headroom(deletedKeys: buffer.largeDeletionKeys, after: headroom)
         flushWorker.submit(.write(buffer))
     }
 
@@ -445,8 +445,9 @@ final class ApplyWorker: @unchecked Sendable {
         let age = bufferingSince.map { (WallClock.monotonic - $0) / 1_000_000 } ?? 0
         let backlog = flushWaiters.isEmpty ? flushPolicy.backlog(age: age) : 1
         flushWorker.backlog.withLock { $0 = backlog }
-        // Each commit wakes this thread, so the flag does not outlast its flush.
-        isRejecting.store(stateMachine.isFlushing && flushPolicy.rejectsWrites, ordering: .relaxed)
+        // Each commit wakes this thread, so the limit does not outlast its flush.
+        let awaitsFlush = stateMachine.isFlushing && !flushWorker.isDiskFull
+        pendingAllowed.store(awaitsFlush ? flushPolicy.pendingBytesAllowed : .max, ordering: .relaxed)
         // On a full disk the loop rejects new writes, so the buffer hardly grows, and reads must continue.
         while stateMachine.isFlushing, !flushWorker.isDiskFull, flushPolicy.blocksApply {
             if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) } else { flushWorker.waitForCommit() }

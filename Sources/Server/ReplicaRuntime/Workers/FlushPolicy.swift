@@ -16,7 +16,8 @@ struct FlushPolicy {
     var overheadPerChange = 0
     /// The size of the largest flush that the history records.
     var historyBytesAllowed = Int.max
-    var running = RunningFlush()
+    /// The multiple of its limits to which the buffer may grow during the flush in progress, if the disk and the history have space.
+    var headroom = 1
 
     /// A small buffer is flushed at this age, and any buffer after this much idle time. Under load a buffer grows up to the
     /// larger limits.
@@ -69,34 +70,27 @@ struct FlushPolicy {
     /// While a flush is in progress: whether applying must wait for it.
     var blocksApply: Bool { reaches(eighths: 9) }
 
-    /// While a flush is in progress: whether writes are rejected, shortly before `blocksApply`. Reads would otherwise wait with the
-    /// apply thread.
-    var rejectsWrites: Bool { running.isLong && reaches(eighths: 8) }
+    /// While a flush is in progress: `StateQueue.pendingBytesAllowed`. It is small enough that the pending writes still fit before
+    /// `blocksApply`.
+    var pendingBytesAllowed: Int {
+        guard headroom > 1 else { return .max }
+        return reaches(eighths: 8) ? 0 : max(1, allowed(Self.maxBytes) * usableHeadroom / 128)
+    }
+
+    static let maxHeadroom = 8
+
+    /// No limit can shorten the flush of a large deletion, so more writes are buffered meanwhile. Their own flush is longer too,
+    /// which is why the headroom shrinks gradually.
+    static func headroom(deletedKeys: Int, after previous: Int = 1) -> Int {
+        max(previous / 2, min(1 + deletedKeys / ApplyWorker.largeDeletionLimit.keys, maxHeadroom))
+    }
+
+    /// A full buffer can dirty far more pages than are expected, and the history also records the previous values.
+    private var usableHeadroom: Int { max(1, min(headroom, bytesAllowed / Self.maxBytes / 2, historyBytesAllowed / Self.maxBytes / 3)) }
 
     private func reaches(eighths: Int) -> Bool {
-        // A full buffer can dirty far more pages than are expected, and the history also records the previous values.
-        let headroom = max(1, min(running.headroom, bytesAllowed / Self.maxBytes / 2, historyBytesAllowed / Self.maxBytes / 3))
-        func reaches(_ size: Int, _ limit: Int) -> Bool { size >= limit * headroom / 8 * eighths }
+        func reaches(_ size: Int, _ limit: Int) -> Bool { size >= limit * usableHeadroom / 8 * eighths }
         return reaches(changes, Self.maxChanges) || reaches(bytes, allowed(Self.maxBytes))
             || reaches(dirtyBytes, allowed(Self.maxDirtyBytes))
     }
-}
-
-/// The effect of the flush in progress on the active write buffer.
-///
-/// No limit can shorten the flush of a large deletion, so more writes are buffered meanwhile. Their own flush is longer too, which
-/// is why the headroom shrinks gradually.
-struct RunningFlush {
-    /// The multiple of its limits to which the buffer may grow, if the disk and the history have space for that.
-    let headroom: Int
-
-    private static let maxHeadroom = 8
-
-    init(deletedKeys: Int = 0, after previous: RunningFlush? = nil) {
-        headroom = max(
-            (previous?.headroom ?? 1) / 2, min(1 + deletedKeys / ApplyWorker.largeDeletionLimit.keys, Self.maxHeadroom))
-    }
-
-    /// Whether the flush may take longer than requests can wait.
-    var isLong: Bool { headroom == Self.maxHeadroom }
 }

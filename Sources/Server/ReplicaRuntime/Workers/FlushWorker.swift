@@ -415,7 +415,7 @@ final class FlushWorker: @unchecked Sendable {
         // No limit can shorten the flush of a large deletion, so the next buffer may use all of its memory meanwhile.
         if buffer.hasLargeDeletion { overhead.store(0, ordering: .relaxed) }
         let (deletedKeys, begin) = (buffer.largeDeletionKeys, WallClock.monotonic)
-        let isLong = RunningFlush(deletedKeys: deletedKeys).isLong
+        let isLong = FlushPolicy.headroom(deletedKeys: deletedKeys) == FlushPolicy.maxHeadroom
         if isLong { logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         var removedHash = StateHash()
         let isWritten = try retrying { () throws(StorageError) in

@@ -145,7 +145,7 @@ final class ReplicaLog: Sendable {
         case .history(let text, let isWarning): Logger(label: "history").log(level: isWarning ? .warning : .info, "\(text)")
         case .backupFailed(let reason): storage.error("a hot backup failed: \(reason)")
         case .largeDeletionStarted(let keys):
-            storage.info("writing the deletion of \(keys) keys to tree.db; puts beyond the write buffer are rejected meanwhile")
+            storage.info("writing the deletion of \(keys) keys to tree.db; puts beyond the write buffer wait meanwhile")
         case .largeDeletionFinished(let keys, let nanoseconds):
             storage.info("wrote the deletion of \(keys) keys to tree.db in \(nanoseconds / 1_000_000) ms")
         case .scanFailed(let reason): storage.warning("directory listing or history scan failed: \(reason)")

@@ -53,7 +53,7 @@ final class SimulatedApplyThread: StateQueue {
     // MARK: Entries
 
     var isBacklogged: Bool { queuedEntries > 64 }
-    var rejectsWrites: Bool { false }
+    var pendingBytesAllowed: Int { .max }
     var storeBytes: (total: UInt64, inUse: UInt64) { (0, 0) }
 
     func apply(_ entries: [LogEntry]) {
