@@ -40,6 +40,7 @@ struct InspectCommandTests {
             let status =
                 #"{"origin":{"cluster":1,"member":1,"peers":\#(peers),"time":0,"ttlTime":0},"#
                 + #""isRecording":true,"windows":[],"problems":[],"#
+                + #""allowedBytes":0,"isLimitedBySize":false,"bytesNeededForBase":0,"#
                 + #""current":{"index":1,"time":0,"revision":1,"keysIndex":0}}"#
             try await StubServer.run(respond: { _, _ in .json(200, status) }) { server in
                 await etcdctl3(["--endpoints", server.url, "status"])

@@ -21,6 +21,8 @@ package struct ArchiverStatus: Equatable, Sendable {
     package var window: RetainedWindow?
     package var bytes = 0
     package var allowedBytes = 0
+    /// Whether changes that are still within the retention were removed for lack of space.
+    package var isLimitedBySize = false
     /// The number of times that recording was interrupted.
     package var gaps: UInt64 = 0
     /// The number of files that could not be read, closed or removed, and of base snapshots that could not be made.

@@ -76,9 +76,14 @@ package enum Inspect {
         package let windows: [Window]
         /// The errors of segments that cannot be read, and are therefore missing from the windows.
         package let problems: [String]
+        /// As in `ArchiverStatus`.
+        package let allowedBytes: Int
+        package let isLimitedBySize: Bool
+        package let bytesNeededForBase: Int
 
-        package init(_ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String])
-        {
+        package init(_ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String], archiver: ArchiverStatus) {
+            (allowedBytes, isLimitedBySize) = (archiver.allowedBytes, archiver.isLimitedBySize)
+            bytesNeededForBase = archiver.bytesNeededForBase
             (self.origin, self.isRecording, self.current) = (origin, isRecording, Position(current))
             (self.windows, self.problems) = (windows.map(Window.init), problems)
         }

@@ -5,6 +5,10 @@ import Testing
 struct RetentionTests {
     private let value = String(repeating: "v", count: 50_000)
 
+    private func status(of server: Server) throws -> String {
+        try Run(Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "status"]).text
+    }
+
     @Test("A deleted secret leaves the history after the retention, and the state can still be rebuilt")
     func deletedSecretExpires() throws {
         let testDir = try TestDirectory()
@@ -26,6 +30,7 @@ struct RetentionTests {
             return oldest > 0 && oldest == base
         }
         #expect(isPublished)
+        #expect(try server.client().metric("etclite_history_limited_by_size") == 0)
         #expect(try server.client().metric("etclite_backup_age_seconds")?.isFinite == true)
     }
 
@@ -43,6 +48,8 @@ struct RetentionTests {
         // The archiver publishes its metrics only after it has removed the files.
         #expect(try eventually { try client.metric("etclite_history_oldest_index") ?? 0 > 0 })
         #expect(try client.metric("etclite_history_gaps_total") == 0)
+        #expect(try client.metric("etclite_history_limited_by_size") == 1)
+        #expect(try status(of: server).contains("the size limit of 3000000 bytes, not the retention"))
     }
 
     @Test("A base that does not fit is reported once with the size that it needs")
@@ -52,6 +59,7 @@ struct RetentionTests {
         let client = server.client()
         for number in 0..<20 { try #require(try client.putWithoutEcho("/\(number)", value).isSuccess) }
         #expect(try eventually { try client.metric("etclite_history_base_needed_bytes") ?? 0 > 3_000_000 }, "\(server.log)")
+        #expect(try status(of: server).contains("no base snapshot fits"))
         try server.stop()
         #expect(server.messages.count { $0.contains("set --history-max-bytes to at least") } == 1, "\(server.log)")
     }
@@ -81,7 +89,7 @@ struct RetentionTests {
             disk.path + "/data", flags: ["--history-events", "1", "--history-max-bytes", "10000000"],
             environment: ["ETCLITE_LOW_DISK_SECONDS": "1"])
         let (client, history) = (server.client(), HistoryFiles(of: server))
-        for _ in 0..<50 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
+        for _ in 0..<100 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
         try #require(eventually { history.bytes > 4 << 20 })
         var status = statvfs()
         statvfs(disk.path, &status)

@@ -197,8 +197,8 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
-      - {series: 'etclite_history_oldest_timestamp_seconds{job="bad"}', values: 0+60x200}
-      - {series: 'etclite_history_oldest_timestamp_seconds{job="good"}', values: 0x200}
+      - {series: 'etclite_history_limited_by_size{job="bad"}', values: 1x200}
+      - {series: 'etclite_history_limited_by_size{job="good"}', values: 0x200}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="EtcliteHistoryShort",alertstate="firing"})
         eval_time: 3h

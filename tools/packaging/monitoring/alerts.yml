@@ -144,11 +144,11 @@ groups:
         annotations:
           summary: The cluster changes, but the member has no recent backup or base snapshot. Take a backup.
       - alert: EtcliteHistoryShort
-        expr: time() - etclite_history_oldest_timestamp_seconds < 3600
+        expr: etclite_history_limited_by_size == 1
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: The size limit keeps less than an hour of history. Raise --history-max-bytes.
+          summary: The size limit, not the retention, bounds the history. Raise --history-max-bytes, free disk space, or lower --history-retention.
       - alert: EtcliteNoBaseSnapshot
         expr: etclite_history_base_needed_bytes > 0
         for: 1h

@@ -81,6 +81,17 @@ enum HistoryCommands {
         invocation.explainResult(isFiltered: client.isFiltered, isEmpty: isEmpty, "No differences.")
     }
 
+    private static func warnings(_ status: Inspect.Status) -> [String] {
+        var warnings: [String] = []
+        if status.isLimitedBySize {
+            warnings.append("the size limit of \(status.allowedBytes) bytes, not the retention, bounds the history")
+        }
+        if status.bytesNeededForBase > 0 {
+            warnings.append("no base snapshot fits, which needs a size limit of \(status.bytesNeededForBase) bytes")
+        }
+        return warnings.map { $0 + "; raise --history-max-bytes, or free disk space if the flag is higher already" }
+    }
+
     @Sendable static func status(_ invocation: V3.Invocation) async throws {
         let isJSON = try invocation.printsJSON()
         let client = try await HistoryClient(invocation, space: invocation.keySpace)
@@ -92,6 +103,7 @@ enum HistoryCommands {
                 let windows = member.status.isRecording ? member.windows.text : "turned off"
                 invocation.console.line(
                     "  member \(GoFormat.hex(member.status.origin.member)) at \(member.endpoint.text): \(windows)")
+                for warning in warnings(member.status) { invocation.console.line("    " + warning) }
             }
             return
         }
@@ -99,6 +111,8 @@ enum HistoryCommands {
             JSONValue(fields: [
                 ("member", JSONValue(GoFormat.hex(member.status.origin.member))), ("endpoint", JSONValue(member.endpoint.text)),
                 ("recording", .bool(member.status.isRecording)), ("windows", member.windows.json),
+                ("allowedBytes", JSONValue(member.status.allowedBytes)), ("limitedBySize", .bool(member.status.isLimitedBySize)),
+                ("baseNeededBytes", JSONValue(member.status.bytesNeededForBase)),
             ])
         }
         let fields: [JSONField] = [("current", client.now.json), ("windows", client.windows.json), ("members", .array(members))]

@@ -41,6 +41,9 @@ struct HistoryMetrics {
         write(
             "allowed_bytes", .gauge, "\(status.allowedBytes)",
             help: "Size limit of the history, set by --history-max-bytes or by the free disk space, in bytes.")
+        write(
+            "limited_by_size", .gauge, status.isLimitedBySize ? "1" : "0",
+            help: "Whether the size limit has removed changes that are still within the retention (1) or not (0).")
         write("gaps_total", .counter, "\(status.gaps)", help: "Number of times that recording the history was interrupted.")
         write(
             "failures_total", .counter, "\(status.failures)",

@@ -29,14 +29,16 @@ final class InspectEndpoint {
         // A client that has disconnected looks like one that has only half-closed.
         exchange.onInputClosed { exchange.abort() }
         let isSerializable = request.target.hasSuffix(Inspect.serializableQuery)
-        let start = { [self] in
+        let admit = { [self] in
             authenticate(request, caller, in: space, on: exchange) { [self] user in
                 let work = InspectQuery(
                     query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
-                    access: replica.authStore, origin: origin(for: user, in: space))
+                    access: replica.authStore, origin: origin(for: user, in: space),
+ archiver: (replica as? any InspectionBackend)?.archiverStatus ?? ArchiverStatus())
                 caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.run(work, caller, $0, on: exchange) }
             }
         }
+        let start = { [replica] in query == .status ? replica.refreshStatistics { admit() } : admit() }
         if isSerializable { return start() }
         // First, so that a token or a permission that another member has just acknowledged is known here.
         caller.catchUp(context.kv, withdrawingFrom: replica) { reason in

@@ -14,6 +14,7 @@ struct InspectQuery: Sendable {
     let user: AuthName?
     let access: V2AuthStore
     let origin: Inspect.Origin
+    var archiver = ArchiverStatus()
 
     private static let maxItems = 10_000
     private static let maxBytes = 2 << 20
@@ -49,7 +50,7 @@ struct InspectQuery: Sendable {
         case .status:
             let (windows, current, problems) = try files.status()
             return Inspect.Status(
-                origin, isRecording: files.isRecording, current: current, windows: windows, problems: Array(problems.prefix(3)))
+                origin, isRecording: files.isRecording, current: current, windows: windows, problems: Array(problems.prefix(3)), archiver: archiver)
         case .position:
             guard let moment = request.moment else { return nil }
             return Inspect.Position(try files.position(at: moment, in: space))

@@ -24,6 +24,8 @@ package final class Archiver {
     private var recentSpace = RecentSpace()
     private var isLoaded = false
     private var isStopping = false
+    /// When the retention of the removed segments ends, in monotonic nanoseconds.
+    private var removedRetentionEnd = Int64.min
     private var hasReportedMissingBase = false
     /// When an interruption of the recording was last reported, and whether its end has not been.
     private var reportedInterruption: (at: Int64, isOpen: Bool)?
@@ -132,6 +134,10 @@ package final class Archiver {
             return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
         }
         for item in removed { for shipper in shippers { shipper.handleRemoval(of: item) } }
+        for item in removed where !item.file.isBase {
+            removedRetentionEnd = max(removedRetentionEnd, item.writtenAt + settings.retention)
+        }
+        status.isLimitedBySize = now < removedRetentionEnd
     }
 
     /// The size of the member's databases and incoming snapshots. The history gives way to their growth without a delay.
