@@ -81,7 +81,10 @@ package enum Inspect {
         package let isLimitedBySize: Bool
         package let bytesNeededForBase: Int
 
-        package init(_ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String], archiver: ArchiverStatus) {
+        package init(
+            _ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String],
+            archiver: ArchiverStatus
+        ) {
             (allowedBytes, isLimitedBySize) = (archiver.allowedBytes, archiver.isLimitedBySize)
             bytesNeededForBase = archiver.bytesNeededForBase
             (self.origin, self.isRecording, self.current) = (origin, isRecording, Position(current))

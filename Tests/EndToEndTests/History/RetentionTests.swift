@@ -91,14 +91,25 @@ struct RetentionTests {
         let (client, history) = (server.client(), HistoryFiles(of: server))
         for _ in 0..<100 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
         try #require(eventually { history.bytes > 4 << 20 })
-        var status = statvfs()
-        statvfs(disk.path, &status)
-        try Files.write(
-            [UInt8](repeating: 1, count: Int(status.f_bavail * status.f_frsize) - (8 << 20)), to: disk.path + "/filler")
+        var fillers: [String] = []
+        // The member returns the space of its log and WALs meanwhile.
+        func fillDisk() throws {
+            var status = statvfs()
+            statvfs(disk.path, &status)
+            let (path, bytes) = (disk.path + "/filler\(fillers.count)", Int(status.f_bavail * status.f_frsize) - (8 << 20))
+            guard bytes > 0 else { return }
+            try Files.write([UInt8](repeating: 1, count: bytes), to: path)
+            fillers.append(path)
+        }
+        try fillDisk()
         #expect(eventually { history.bytes <= 4 << 20 })
-        try #require(try client.put("/key", "unrecorded").isSuccess)
-        #expect(try eventually { try client.metric("etclite_history_gaps_total") == 1 })
-        Files.remove(disk.path + "/filler")
+        let hasGap = try eventually {
+            try fillDisk()
+            try #require(try client.put("/key", "lost").isSuccess)
+            return try client.metric("etclite_history_gaps_total") == 1
+        }
+        #expect(hasGap)
+        for path in fillers { Files.remove(path) }
         #expect(
             try eventually {
                 try client.put("/key", "recorded").isSuccess && history.contains("recorded") && !history.bases.isEmpty

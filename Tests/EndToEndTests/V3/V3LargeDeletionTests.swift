@@ -186,7 +186,8 @@ struct V3LargeDeletionTests {
         let waiting = try (56..<100).map { number in
             let json = #"{"key":"\#(V3JSONClient.base64("/new/\(number)"))","value":"\#(V3JSONClient.base64(value))"}"#
             let socket = try Socket(connectingTo: server.port, timeoutSeconds: 120)
-            try socket.send(Array("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8))
+            try socket.send(
+                Array("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8))
             return socket
         }
         try #require(try eventually { try client.range("/new/").states.count >= 62 })

@@ -34,7 +34,7 @@ final class InspectEndpoint {
                 let work = InspectQuery(
                     query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
                     access: replica.authStore, origin: origin(for: user, in: space),
- archiver: (replica as? any InspectionBackend)?.archiverStatus ?? ArchiverStatus())
+                    archiver: (replica as? any InspectionBackend)?.archiverStatus ?? ArchiverStatus())
                 caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.run(work, caller, $0, on: exchange) }
             }
         }

@@ -50,7 +50,8 @@ struct InspectQuery: Sendable {
         case .status:
             let (windows, current, problems) = try files.status()
             return Inspect.Status(
-                origin, isRecording: files.isRecording, current: current, windows: windows, problems: Array(problems.prefix(3)), archiver: archiver)
+                origin, isRecording: files.isRecording, current: current, windows: windows, problems: Array(problems.prefix(3)),
+                archiver: archiver)
         case .position:
             guard let moment = request.moment else { return nil }
             return Inspect.Position(try files.position(at: moment, in: space))

@@ -86,7 +86,9 @@ struct FlushPolicy {
     }
 
     /// A full buffer can dirty far more pages than are expected, and the history also records the previous values.
-    private var usableHeadroom: Int { max(1, min(headroom, bytesAllowed / Self.maxBytes / 2, historyBytesAllowed / Self.maxBytes / 3)) }
+    private var usableHeadroom: Int {
+        max(1, min(headroom, bytesAllowed / Self.maxBytes / 2, historyBytesAllowed / Self.maxBytes / 3))
+    }
 
     private func reaches(eighths: Int) -> Bool {
         func reaches(_ size: Int, _ limit: Int) -> Bool { size >= limit * usableHeadroom / 8 * eighths }

@@ -57,7 +57,9 @@ final class SegmentWriter {
         (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
         self.hasLargePages = hasLargePages
         if hasLargePages {
-            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16") }
+            try mapErrors { () throws(SQLiteError) in
+                try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
+            }
         }
         do { _ = try Migrator.migrate(connection, Schema.history) } catch { throw StorageError(error) }
         func prepare(_ sql: String) throws(StorageError) -> Statement {
@@ -190,7 +192,9 @@ final class SegmentWriter {
     }
 
     /// - Parameter number: Its MVCC change number. Nothing refers to a deletion, which therefore needs none.
-    private func put(_ change: MVCCChange, number: Int64 = 0, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader)
+    private func put(
+        _ change: MVCCChange, number: Int64 = 0, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader
+    )
         throws(StorageError)
     {
         var before: SegmentValues.Version?
@@ -217,7 +221,8 @@ final class SegmentWriter {
     ) throws(StorageError) {
         changeCount += 1
         keyBytes += key.count
-        let (previous, value) = values.place(before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
+        let (previous, value) = values.place(
+            before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
         try spend(64 + key.count + (value?.bytes?.count ?? 0) + (previous?.bytes?.count ?? 0))
         try mapErrors { () throws(SQLiteError) in
             let row = insertChange
