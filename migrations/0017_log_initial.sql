@@ -77,7 +77,8 @@ SELECT "index",
                WHEN 9 THEN 'disable' ELSE 'operation ' || operation END
            WHEN 4 THEN CASE operation
                WHEN 1 THEN 'put' WHEN 2 THEN 'delete' WHEN 3 THEN 'txn' WHEN 4 THEN 'range' WHEN 5 THEN 'compact'
-               WHEN 6 THEN 'grant' WHEN 7 THEN 'revoke' WHEN 8 THEN 'expire' ELSE 'operation ' || operation END
+               WHEN 6 THEN 'grant' WHEN 7 THEN 'revoke' WHEN 8 THEN 'expire' WHEN 12 THEN 'forget'
+               ELSE 'operation ' || operation END
            WHEN 5 THEN CASE operation
                WHEN 1 THEN 'addUser' WHEN 2 THEN 'changePassword' WHEN 3 THEN 'deleteUser' WHEN 4 THEN 'grantRole'
                WHEN 5 THEN 'revokeRole' WHEN 6 THEN 'addRole' WHEN 7 THEN 'deleteRole' WHEN 8 THEN 'grantRange'

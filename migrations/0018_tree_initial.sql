@@ -20,6 +20,8 @@ CREATE TABLE state(
     timeline        INTEGER NOT NULL DEFAULT 0,  -- distinguishes histories with the same cluster ID; 0 until assigned
     skipped_from    INTEGER NOT NULL DEFAULT 0,  -- the first revision that a restore skipped; 0 if none
     skipped_until   INTEGER NOT NULL DEFAULT 0,  -- the first revision after the skipped ones
+    forget_entry    INTEGER NOT NULL DEFAULT 0,  -- the log entry of the last "etclitectl forget"; 0 if none
+    forget_up_to    INTEGER NOT NULL DEFAULT 0,  -- the last log entry that no member may keep
     ttl_clock_offset INTEGER NOT NULL DEFAULT 0  -- the v2 TTL clock minus the time of day, in nanoseconds
 ) STRICT;
 

@@ -125,6 +125,7 @@ struct AccessMatrixTests {
         case .authEnable: verb == .get ? .everyone : .v2Users
         case .authUsers, .authRoles, .authUser, .authRole: .v2Users
         case .localLog, .backup, .traffic: .administration
+        case .forget: .v3Users
         case .inspect(_, let space): space == .v2 ? .v2Keys : .v3Keys
         case .version, .health, .metrics, .checks, .debugVariables, .authInvalid, .v3: .everyone
         }

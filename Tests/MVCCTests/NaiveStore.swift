@@ -31,6 +31,7 @@ struct NaiveStore {
                 commit(draft)
             }
             return revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked))
+        case .forget: return .success(.compacted)
         case .checkpoint(let change):
             let deadlines = change.deadlines.filter { leases[$0.key] != nil }
             return .success(.checkpointed(LeaseCheckpoint(clock: change.clock, deadlines: deadlines)))

@@ -113,7 +113,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func makeDurable(upTo index: Index) {}
     func holdRevision(_ revision: Int64) { heldRevisions.append(revision) }
     func releaseRevision(_ revision: Int64) { heldRevisions.removeFirst() }
-    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) {}
+    func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {}
 
     var memberDirectory: String { "member" }
     var divergenceMarker: String { "diverged" }

@@ -69,6 +69,62 @@ struct PowerLossStartTests {
         #expect(gaps > 0)
     }
 
+    /// Repeats `erase` with a power loss at each of its calls, until it gets to its end.
+    private func losePowerAtEachCall<Store>(prepare: () throws -> Store, erase: (Store) throws -> Void, check: () throws -> Void)
+        throws
+    {
+        var (seed, hasCrashed) = (UInt64(8), true)
+        while hasCrashed {
+            try FileSystem.$simulated.withValue(SimulatedDisk.files) {
+                let disk = SimulatedDisk(seed: seed)
+                defer { extendLifetime(disk) }
+                do {
+                    let store = try prepare()
+                    disk.crash("/sim/m", afterCalls: seed / 8, seed: seed, keep: seed % 2 == 0 ? .any : .subset)
+                    let result = Result { try erase(store) }
+                    hasCrashed = disk.hasCrashed("/sim/m")
+                    guard hasCrashed else { return try result.get() }
+                }
+                try check()
+            }
+            seed += 1
+        }
+        #expect(seed / 8 > 12, "the erasure has written something")
+    }
+
+    @Test func powerLossWhileErasingLeavesTheStateIntact() throws {
+        try losePowerAtEachCall { () throws -> Member in
+            let member = try Member()
+            try member.commit(transactions: 12)
+            _ = try member.store.checkpointIfDue(force: true)
+            return member
+        } erase: { member in
+            _ = try ErasurePass(member.store).step()
+        } check: {
+            let found = try start()
+            #expect(found.doubt == nil && found.applied == 120)
+        }
+    }
+
+    @Test func powerLossWhileErasingLeavesTheLogIntact() throws {
+        let path = "/sim/m/log.db"
+        try losePowerAtEachCall { () throws -> LogStore in
+            try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: MemberID(2), origin: "test"))
+            let log = try LogStore(path)
+            for index: UInt64 in 1...30 {
+                let payload = CommandCodec.encode(Command(.set, TreePath("/key")), time: 1, client: [], request: index)
+                try log.write(HardState(term: 1, commit: 0), [LogEntry(index: Index(index), term: 1, payload: payload)])
+            }
+            _ = try log.compactStep(upTo: 20)
+            return log
+        } erase: { log in
+            _ = try log.erase(rebuilds: true)
+        } check: {
+            let entries = try LogStore(path).entries(after: 20, limit: 100)
+            #expect(entries.count == 10)
+        }
+    }
+
     @Test("A bit flip costs a verification exactly if a checkpoint had reached its frame", arguments: [false, true])
     func bitFlipIsVerifiedOnlyInCheckpointedFrame(isCheckpointed: Bool) throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {

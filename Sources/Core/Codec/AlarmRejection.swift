@@ -44,6 +44,7 @@ extension MVCCCommand {
     fileprivate var isClientWrite: Bool {
         if case .revoke(_, let isExpiry) = self { return !isExpiry }
         if case .compact = self { return true }
+        if case .forget = self { return true }
         if case .operation = self { return true }
         return addsData
     }

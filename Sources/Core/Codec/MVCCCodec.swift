@@ -7,6 +7,7 @@ import MVCC
 ///     delete      first key          empty                     the other request fields
 ///     txn, range  one of its keys    that key's new value      the other request fields, without repeating that key and value
 ///     compact     empty              revision
+///     forget      empty              log index
 ///     grant       lease              seconds
 ///     revoke      empty              one lease per line
 ///     expire      like revoke, for leases whose TTL has run out
@@ -27,6 +28,7 @@ package enum MVCCCodec {
         case revoke = 7
         case expire = 8
         case checkpoint = 11
+        case forget = 12
     }
 
     /// The maximum nesting depth of transactions. etcd rejects its clients' requests well below this depth.
@@ -58,6 +60,7 @@ package enum MVCCCodec {
             }
             options = writer.bytes
         case .compact(let revision): (kind, value) = (.compact, Array("\(revision)".utf8))
+        case .forget(let index): (kind, value) = (.forget, Array("\(index)".utf8))
         case .grant(let lease, let seconds): (kind, path, value) = (.grant, text(ofLease: lease), Array("\(seconds)".utf8))
         case .revoke(let leases, let isExpiry):
             kind = isExpiry ? .expire : .revoke
@@ -92,6 +95,7 @@ package enum MVCCCodec {
         case .range: command = reader.readRange().map { .operation(.range($0)) }
         case .txn: command = reader.readTxn(depth: 1).map { .operation(.txn($0)) }
         case .compact: command = number(payload.value).map { .compact(revision: $0) }
+        case .forget: command = number(payload.value).flatMap(UInt64.init(exactly:)).map { .forget(index: $0) }
         case .grant:
             guard let lease = lease(payload.path[...]), let seconds = number(payload.value) else { return nil }
             command = .grant(lease: lease, seconds: seconds)

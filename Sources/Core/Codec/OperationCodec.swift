@@ -219,7 +219,7 @@ struct OperationReader {
         case .delete: return readDelete().map { .delete($0) }
         case .range: return readRange().map { .range($0) }
         case .txn: return readTxn(depth: depth + 1).map { .txn($0) }
-        case .compact, .grant, .revoke, .expire, .checkpoint, nil: return nil
+        case .compact, .grant, .revoke, .expire, .checkpoint, .forget, nil: return nil
         }
     }
 

@@ -70,6 +70,7 @@ package struct MVCCStore<Table: MVCCTable> {
             try table.compact(to: revision)
             compacted = revision
             return Applied(outcome: .success(.compacted))
+        case .forget: return Applied(outcome: .success(.compacted))
         case .grant(let lease, let seconds):
             if table.grantedTTL(ofLease: lease) != nil { return Applied(outcome: .failure(.leaseExists)) }
             table.grant(lease: lease, seconds: seconds)

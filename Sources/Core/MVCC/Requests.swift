@@ -124,6 +124,8 @@ package enum MVCCCommand: Equatable, Sendable {
     case operation(Operation)
     /// Allows the history before `revision` to be discarded.
     case compact(revision: Int64)
+    /// Makes every member erase the log entries up to `index` from its files. It changes no key.
+    case forget(index: UInt64)
     /// Grants a lease with a TTL of `seconds`.
     case grant(lease: Int64, seconds: Int64)
     /// Revokes leases, on request or on expiry. The keys of each lease are deleted at one revision per lease.

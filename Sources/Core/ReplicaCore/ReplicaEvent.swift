@@ -52,6 +52,8 @@ package enum ReplicaEvent: Sendable {
     case logGrew(bytes: Int)
     /// The log size that the free disk space allows has changed. It is initially unlimited.
     case logBytesAllowed(Int)
+    /// The entries up to this one are older than the retention, or are to be forgotten.
+    case logExpired(Index)
     /// The size of the state database.
     case stateBytes(Int)
     /// The log was compacted up to this position, as requested by `compactLog`.

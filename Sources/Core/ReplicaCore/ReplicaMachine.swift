@@ -108,6 +108,7 @@ package struct ReplicaMachine: Sendable {
         case .stateDurable(let index, let isAtRest): policy.recordStateDurable(upTo: index, isIdle: isAtRest)
         case .logGrew(let bytes): policy.recordAppend(bytes: bytes, upTo: core.durable)
         case .logBytesAllowed(let bytes): policy.bytesAllowed = bytes
+        case .logExpired(let index): policy.expired = max(policy.expired, index)
         case .stateBytes(let bytes): policy.stateBytes = bytes
         case .logCompacted(let position): step(.logCompacted(position), into: &effects)
         case .snapshotSent(let member, let position, let succeeded):

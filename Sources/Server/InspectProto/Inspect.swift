@@ -15,6 +15,8 @@ package enum Inspect {
     }
 
     package static let trafficPath = pathPrefix + "traffic"
+    /// Returns a `ForgetReport`. With `upTo`, it first makes the cluster forget the entries up to that index.
+    package static let forgetPath = "/etclite/forget"
     /// Accepts the state that a member has flushed, which needs neither a quorum nor free space, but may lack recent writes.
     package static let serializableQuery = "?serializable=true"
 
@@ -90,6 +92,13 @@ package enum Inspect {
             (self.origin, self.isRecording, self.current) = (origin, isRecording, Position(current))
             (self.windows, self.problems) = (windows.map(Window.init), problems)
         }
+    }
+
+    package struct ForgetReport: Codable, Sendable {
+        package let origin: Origin
+        package let status: ForgetStatus
+
+        package init(_ origin: Origin, _ status: ForgetStatus) { (self.origin, self.status) = (origin, status) }
     }
 
     /// The member that responds.

@@ -155,6 +155,11 @@ int etclite_vfs_observe_overwrites(sqlite3 *db, etclite_overwrite_observer obser
     return 1;
 }
 
+struct etclite_stored_file *etclite_vfs_stored_file(sqlite3 *db) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    return file == NULL ? NULL : (struct etclite_stored_file *)file->real;
+}
+
 int etclite_vfs_read_stored(struct etclite_stored_file *file, void *buffer, int amount, long long offset) {
     return ((sqlite3_file *)file)->pMethods->xRead((sqlite3_file *)file, buffer, amount, offset);
 }

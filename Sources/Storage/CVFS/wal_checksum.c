@@ -100,3 +100,39 @@ int etclite_wal_checksum_read(vfs_file *file, void *buffer, int amount, sqlite3_
     int is_page = amount >= 512 && offset_in_frame(offset, amount) == FRAME_HEADER_BYTES && (amount & (amount - 1)) == 0;
     return result == SQLITE_OK && is_page ? etclite_page_inspect(database, buffer, amount) : result;
 }
+
+static void put_words(unsigned char *bytes, uint32_t first, uint32_t second) {
+    for (int i = 0; i < 8; i++) bytes[i] = (unsigned char)((i < 4 ? first : second) >> (24 - i % 4 * 8));
+}
+
+/* Makes the same calls as SQLite does for the first transaction of a WAL. `write_page` supplies the frames' checksums. */
+int etclite_wal_commit_pages(sqlite3 *db, const uint32_t *numbers, const unsigned char *pages, int count, uint32_t page_count) {
+    enum { MAGIC = 0x377f0682, VERSION = 3007000, HEADER_SALTS = 16, FRAME_SALTS = 8, INDEX_BYTES = 32768, INDEX_IS_INIT = 12 };
+    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    sqlite3_file *wal = (sqlite3_file *)etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
+    struct etclite_wal_index index;
+    if (!etclite_wal_read_index(db, &index) || index.frames != 0 || !database->is_sealed || !(database->kept_locks & 1)) return SQLITE_MISUSE;
+
+    unsigned char header[WAL_HEADER_BYTES], frame[FRAME_HEADER_BYTES] = {0};
+    uint32_t magic = MAGIC | (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__), sum[2] = {0, 0};
+    int page_bytes = database->page_bytes;
+    put_words(header, magic, VERSION);
+    put_words(header + 8, (uint32_t)page_bytes, 0);
+    sqlite3_randomness(8, header + HEADER_SALTS);
+    add_to_checksum(sum, header, HEADER_CHECKSUM, magic);
+    put_words(header + HEADER_CHECKSUM, sum[0], sum[1]);
+    memcpy(frame + FRAME_SALTS, header + HEADER_SALTS, 8);
+    int result = wal->pMethods->xWrite(wal, header, sizeof header, 0);
+    /* Otherwise a power loss could leave the previous header, with only some of its frames. */
+    if (result == SQLITE_OK) result = wal->pMethods->xSync(wal, SQLITE_SYNC_NORMAL);
+    for (sqlite3_int64 i = 0; i < count && result == SQLITE_OK; i++) {
+        sqlite3_int64 offset = WAL_HEADER_BYTES + i * (FRAME_HEADER_BYTES + page_bytes);
+        put_words(frame, numbers[i], i == count - 1 ? page_count : 0);
+        result = wal->pMethods->xWrite(wal, frame, sizeof frame, offset);
+        if (result == SQLITE_OK) result = wal->pMethods->xWrite(wal, pages + i * page_bytes, page_bytes, offset + FRAME_HEADER_BYTES);
+    }
+    void volatile *region = NULL;
+    if (result == SQLITE_OK) result = database->real->pMethods->xShmMap(database->real, 0, INDEX_BYTES, 0, &region);
+    if (result == SQLITE_OK) ((volatile unsigned char *)region)[INDEX_IS_INIT] = 0;
+    return result;
+}

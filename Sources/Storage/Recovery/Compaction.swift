@@ -51,6 +51,7 @@ package enum Compaction {
                 try LogCopy.shrink(target.log)
                 try HistoryDirectory(of: directory, cluster: source.log.identity.cluster).copy(to: target.history)
                 try MarkerFile.carryOver(from: directory, to: target)
+                try directory.copyForgottenEntry(to: target)
                 return state
             }, beforeRename: { Failpoint.hit("compact.before-rename") })
         return Report(

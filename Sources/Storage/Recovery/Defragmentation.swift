@@ -1,7 +1,7 @@
 import Glibc
 import Storage
 
-/// Returns the free pages of a stopped member's state database to the file system, in place, as its server does when idle.
+/// Returns the free pages of a stopped member's state database to the file system and erases its deleted rows, in place.
 package enum Defragmentation {
     /// - Returns: The sizes of the file in bytes; nil if the server has a crash or damage to recover from first.
     package static func run(_ path: String) throws(RecoveryError) -> (before: Int, after: Int)? {
@@ -19,8 +19,16 @@ package enum Defragmentation {
             try FileOperations.requireFile(directory.stateDatabase, followLinks: false)
             let tree = try StateWriter(directory.stateDatabase, historyEvents: historyEvents)
             // The checkpoints keep the WAL small, because the disk may be nearly full.
+            while try tree.compactStep() { _ = try tree.truncateWAL() }
             while try tree.vacuumStep(isIdle: true) { _ = try tree.truncateWAL() }
+            try tree.setBudget(SpaceBudget(diskOf: directory.member))
+            let pass = try ErasurePass(tree)
+            var progress = ErasurePass.Progress.advanced
+            while progress == .advanced { progress = try pass.step() }
             try tree.close()
+            guard progress == .complete else {
+                throw .rejected("deleted values remain in \(directory.stateDatabase); close its readers, or free some space")
+            }
             return (before, FileOperations.size(directory.stateDatabase) ?? 0)
         }
     }

@@ -50,7 +50,7 @@ struct EtcdAlarmReplay {
         switch command {
         case .grant, .operation(.put): true
         case .operation(.txn(let txn)): (txn.success + txn.failure).contains { if case .put = $0 { true } else { false } }
-        case .operation, .compact, .revoke, .checkpoint: false
+        case .operation, .compact, .revoke, .checkpoint, .forget: false
         }
     }
 }

@@ -34,7 +34,7 @@ struct EtcdLogReplay {
         guard auth.isEnabled else { return true }
         let isCurrent = requester.authRevision >= auth.revision
         switch command {
-        case .compact, .grant, .checkpoint: return true
+        case .compact, .grant, .checkpoint, .forget: return true
         case .revoke(let leases, _):
             var keys: [[UInt8]] = []
             for lease in leases { keys += try new.keys(ofLease: lease) }

@@ -62,6 +62,7 @@ package struct Replay: Sendable {
         try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)
         try ReadOnlyOpen.requireStopped(directory)
         try MarkerFile.carryOver(from: directory, to: target)
+        try directory.copyForgottenEntry(to: target)
         return Report(
             directory: name, replay: replayed, identity: identity,
             uncommittedTail: UncommittedTail(committed: applied, last: last),

@@ -26,6 +26,7 @@ package struct PendingOverwrite {
 /// The context of the VFS's callbacks. The connection retains it.
 final class MainFileHooks {
     fileprivate var willOverwrite: (PendingOverwrite) -> Void = { _ in }
+    fileprivate var willChange: (Range<Int>) -> Void = { _ in }
     fileprivate var earlier: (any EarlierFile)?
 
     fileprivate static func of(_ context: UnsafeMutableRawPointer?) -> MainFileHooks? {
@@ -40,7 +41,18 @@ extension Connection {
     /// - Returns: False if the file is not open through our VFS.
     package func observeOverwrites(_ body: @escaping (PendingOverwrite) -> Void) -> Bool {
         hooks.willOverwrite = body
+        return installObserver()
+    }
+
+    /// A second observer, which gets only the range of bytes. That of a truncation ends at `Int.max`.
+    package func observeChanges(_ body: @escaping (Range<Int>) -> Void) -> Bool {
+        hooks.willChange = body
+        return installObserver()
+    }
+
+    private func installObserver() -> Bool {
         let observer: etclite_overwrite_observer = { context, file, start, end in
+            MainFileHooks.of(context)?.willChange(Int(start)..<Int(end))
             MainFileHooks.of(context)?.willOverwrite(PendingOverwrite(range: Int(start)..<Int(end), file: file))
         }
         return etclite_vfs_observe_overwrites(handle, observer, Unmanaged.passUnretained(hooks).toOpaque()) != 0
@@ -57,11 +69,32 @@ extension Connection {
         guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read page 1", file: path) }
     }
 
-    /// Reads the bytes of a database that was opened with the `overlay` profile. Checksums are not verified.
-    package func readOverlay(at offset: Int, count: Int) throws(SQLiteError) -> [UInt8] {
+    /// Reads the main file, whatever the WAL holds, or the database that the `overlay` profile shows. Checksums are not verified.
+    package func readMainFile(at offset: Int, count: Int) throws(SQLiteError) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
-        let result = etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
+        let result =
+            if let file = etclite_vfs_stored_file(handle) {
+                etclite_vfs_read_stored(file, &bytes, Int32(count), Int64(offset))
+            } else {
+                etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
+            }
         guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read", file: path, systemError: errno) }
         return bytes
+    }
+
+    /// Replaces pages of a sealed database in one transaction. The WAL must be empty, and no statement may be running.
+    ///
+    /// - Parameter contents: The pages, one after the other.
+    package func commitPages(_ numbers: [UInt32], contents: [UInt8]) throws(SQLiteError) {
+        let pageCount = UInt32(clamping: try integer("PRAGMA page_count") ?? 0)
+        let result = etclite_wal_commit_pages(handle, numbers, contents, Int32(numbers.count), pageCount)
+        guard result == 0 else {
+            throw SQLiteError(extendedCode: result, message: "cannot write to the WAL", file: path, systemError: errno)
+        }
+        try execute("SELECT 1 FROM sqlite_schema LIMIT 1")
+        var index = etclite_wal_index()
+        guard etclite_wal_read_index(handle, &index) != 0, index.frames == numbers.count else {
+            throw SQLiteError(extendedCode: 10, message: "SQLite has not accepted the pages in the WAL", file: path)
+        }
     }
 }

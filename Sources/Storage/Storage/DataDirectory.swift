@@ -18,6 +18,7 @@ import SQLite
 ///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`DamageMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
+///         ├── forgotten           the last `Forgetting` that this member has carried out
 ///         ├── snap/db             for scripts that look for etcd's database (`EtcdMarker`)
 ///         ├── reserve             space for starting on a full disk (`BallastFile`)
 ///         └── transfer/           unfinished copies; emptied at start-up

@@ -14,7 +14,8 @@ final class ControlPlane {
 
     private let directory: String
     private let configuration: String
-    private let server: Child
+    private let arguments: [String]
+    private var server: Child
     private var controllers: Child?
 
     /// - Parameter ports: The client ports of the etclite members.
@@ -35,8 +36,7 @@ final class ControlPlane {
 
         """.write(toFile: configuration, atomically: true, encoding: .utf8)
         let key = directory + "/tokens-key.pem"
-        server = try Child(
-            Self.binDirectory + "kube-apiserver",
+        arguments =
             [
                 "--etcd-servers=" + ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ","), "--bind-address=127.0.0.1",
                 "--secure-port=\(port)",
@@ -45,10 +45,9 @@ final class ControlPlane {
                 "--service-account-key-file=\(directory)/tokens.pem", "--service-account-signing-key-file=\(key)",
                 "--token-auth-file=\(directory)/users.csv",
                 "--authorization-mode=RBAC",
-            ] + flags, output: directory + "/server.log")
-        guard try eventually(within: 240, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
-            throw Failure("kube-apiserver is not ready: \(log)")
-        }
+            ] + flags
+        server = try Child(Self.binDirectory + "kube-apiserver", arguments, output: directory + "/server.log")
+        try awaitReady()
         // Start the controllers last: they exit soon if the API server is unreachable.
         controllers = try Child(
             Self.binDirectory + "kube-controller-manager",
@@ -60,6 +59,21 @@ final class ControlPlane {
         controllers?.kill()
         server.kill()
     }
+
+    private func awaitReady() throws {
+        guard try eventually(within: 240, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
+            throw Failure("kube-apiserver is not ready: \(log)")
+        }
+    }
+
+    func restartServer(adding flags: [String]) throws {
+        server.kill()
+        server = try Child(Self.binDirectory + "kube-apiserver", arguments + flags, output: directory + "/restarted.log")
+        try awaitReady()
+    }
+
+    /// The variables with which a runbook finds `kubectl` and this control plane.
+    var runbookVariables: [String: String] { ["KUBECONFIG": configuration, "PATH": Self.binDirectory] }
 
     var log: String { "\(server.text.suffix(3000))\n\(controllers?.text.suffix(3000) ?? "")" }
 

@@ -42,7 +42,8 @@ final class Runbook {
         visited.insert(section.heading)
         variables.merge(more) { $1 }
         var environment = variables.merging(host?.runbookVariables ?? [:]) { $1 }
-        let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
+        let bin =
+            URL(fileURLWithPath: Program.server).deletingLastPathComponent().path + (variables["PATH"].map { ":" + $0 } ?? "")
         (environment["PATH"], environment["no_proxy"]) = (
             "\(bin):\(ProcessInfo.processInfo.environment["PATH"] ?? "")", "127.0.0.1"
         )

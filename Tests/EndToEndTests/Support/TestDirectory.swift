@@ -34,6 +34,16 @@ enum Files {
         (try? FileManager.default.attributesOfItem(atPath: path)[.size] as? Int) ?? 0
     }
 
+    /// Searches every byte of every file below `directory`, and returns the relative paths of those that have `text`.
+    static func containing(_ text: String, below directory: String) throws -> [String] {
+        guard let paths = FileManager.default.enumerator(atPath: directory)?.allObjects as? [String], !paths.isEmpty else {
+            throw Failure("\(directory) has no files")
+        }
+        return paths.sorted().filter {
+            FileManager.default.contents(atPath: directory + "/" + $0)?.range(of: Data(text.utf8)) != nil
+        }
+    }
+
     static func exists(_ path: String) -> Bool { FileManager.default.fileExists(atPath: path) }
 
     static func names(_ directory: String) -> [String] {

@@ -44,9 +44,12 @@ final class HistoryClient {
         Int64(clamping: Int128(ttlReading.time) + Int128((ContinuousClock.now - ttlReading.at) / .nanoseconds(1)))
     }
 
-    init(_ invocation: V3.Invocation, space: KeySpace) async throws {
-        (self.space, console) = (space, invocation.console)
-        connection = try await InspectClient(invocation, usesToken: space == .v3)
+    convenience init(_ invocation: V3.Invocation, space: KeySpace) async throws {
+        try await self.init(InspectClient(invocation, usesToken: space == .v3), space: space, console: invocation.console)
+    }
+
+    init(_ connection: InspectClient, space: KeySpace, console: Console) async throws {
+        (self.connection, self.space, self.console) = (connection, space, console)
         try await refresh()
     }
 

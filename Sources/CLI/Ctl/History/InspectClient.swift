@@ -66,7 +66,7 @@ struct InspectClient: Sendable {
     /// Describes a response that did not come from the route's handler.
     private static func failure(_ response: HTTPClientResponse, path: String) -> Inspect.Failure {
         switch response.status {
-        case 401 where path == Inspect.trafficPath, 403: return .denied
+        case 401 where path == Inspect.trafficPath || path == Inspect.forgetPath, 403: return .denied
         case 401:
             return Inspect.Failure(
                 .denied,

@@ -211,9 +211,7 @@ final class RevertCommand {
     }
 
     private func confirm() throws(CommandError) {
-        console.err("Revert? [y/N] ")
-        let answer = Blanks.trimmed(String(decoding: console.readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
-        guard answer == "y" || answer == "yes" else {
+        guard console.confirms("Revert?") else {
             throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
         }
     }

@@ -31,8 +31,8 @@ extension V3AuthStore {
             guard allows(user, operation) else { return false }
             operation.addLeases(to: &leases)
         case .revoke(let revoked, isExpiry: _): leases.formUnion(revoked)
-        // Clients may not write lease checkpoints.
-        case .checkpoint: return false
+        // Clients may not write lease checkpoints, and only root may forget.
+        case .checkpoint, .forget: return false
         // etcd requires no permission for these.
         case .compact, .grant: return true
         }

@@ -27,7 +27,7 @@ package enum ApplyKind: Int, CaseIterable, Sendable {
             case .grant?: self = .leaseGrant
             case .revoke?, .expire?: self = .leaseRevoke
             case .checkpoint?: self = .leaseCheckpoint
-            case .range?, nil: return nil
+            case .range?, .forget?, nil: return nil
             }
         case .rangeAccess?:
             switch V3AuthCodec.Operation(rawValue: payload.operation) {

@@ -30,6 +30,8 @@ package enum LoopMessage: Sendable {
     case logCompacted(LogPosition)
     /// The log size that the free space of the disk allows has changed.
     case logBytesAllowed(Int)
+    /// The entries up to this one are older than the retention, or are to be forgotten.
+    case logExpired(Index)
     /// Writes to a file are stalled, or the stall has ended (nil).
     case writeStalled(WrittenFile, WriteStall?)
     case commitDuration(nanoseconds: UInt64, isLog: Bool)

@@ -119,7 +119,7 @@ package protocol StateQueue: AnyObject {
     func holdRevision(_ revision: Int64)
     func releaseRevision(_ revision: Int64)
     /// Returns free space to the file system.
-    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void)
+    func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void)
     /// Releases a large value where no client waits for it.
     func free(_ value: any Sendable)
 }

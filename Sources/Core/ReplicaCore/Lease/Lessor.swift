@@ -200,7 +200,7 @@ struct Lessor {
                     withoutCheckpoint[lease] = nil
                 }
             }
-        case .operation, .compact, .grant: break
+        case .operation, .compact, .grant, .forget: break
         }
     }
 

@@ -1,6 +1,7 @@
 import Raft
 
-/// Decides when to compact the Raft log: after a number of entries or bytes, and never past the state database's durable index.
+/// Decides when to compact the Raft log: after a number of entries or bytes or when entries expire, and never past
+/// the state database's durable index.
 ///
 /// A member that receives a snapshot needs the entries after it. The log is therefore pinned during the transfer and until that
 /// member has caught up, but only up to a limit (`CompactionPin`).
@@ -21,6 +22,8 @@ package struct LogCompactionPolicy: Sendable {
     package var bytesAllowed = Int.max
     /// The size of the state database, with which the retained log grows.
     package var stateBytes = 0
+    /// The entries up to this one must go, however short the log is.
+    package var expired: Index = 0
     /// Even on a full disk, a compaction must free enough to be worth its commit.
     private static let minBytesPerCompaction = 256 << 10
     private var compactedIndex: Index
@@ -91,6 +94,11 @@ package struct LogCompactionPolicy: Sendable {
 
     /// Returns the index to compact to so that the retained entries before `end` remain, or nil if no compaction is due.
     private func compactionTarget(_ end: Index) -> Index? {
+        let bySize = targetBySize(end)
+        return expired > compactedIndex && expired <= end ? max(expired, bySize ?? expired) : bySize
+    }
+
+    private func targetBySize(_ end: Index) -> Index? {
         let entries = end.value - min(compactedIndex.value, end.value)
         var target = entries > retainedEntries ? Index(end.value - retainedEntries) : compactedIndex
         if let byteTarget = sizes.lastIndex(followedBy: min(retainedBytes, bytesAllowed / 2)) {

@@ -213,6 +213,7 @@ package final class Replica: ReplicaComponent {
             raft.step(.stateBytes(files.stateBytes))
             raft.step(.stateDurable(index, isIdle: isIdle))
         case .logCompacted(let position): raft.step(.logCompacted(position))
+        case .logExpired(let index): raft.step(.logExpired(index))
         case .logBytesAllowed(let bytes): raft.step(.logBytesAllowed(bytes))
         case .writeStalled(let file, let stall): diskMonitor.handleWriteStall(of: file, reason: stall)
         case .commitDuration(let nanoseconds, isLog: true): pipeline.recordCommit(nanoseconds: nanoseconds)

@@ -3,6 +3,7 @@ import Background
 import HTTPTransport
 import History
 import InspectProto
+import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
@@ -16,7 +17,7 @@ final class InspectEndpoint {
     private var replica: any V2Backend { context.replica }
 
     private static let timeout = TimeAmount.seconds(50)
-    private static let maxTrafficRequestBytes = 1024
+    private static let maxSmallRequestBytes = 1024
 
     init(_ context: ServiceContext) { self.context = context }
 
@@ -125,7 +126,7 @@ final class InspectEndpoint {
 
     /// Counts the requests of the next `milliseconds`, and responds afterwards.
     func sampleTraffic(_ request: HTTPRequest, on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
-        guard request.body.readableBytes <= Self.maxTrafficRequestBytes,
+        guard request.body.readableBytes <= Self.maxSmallRequestBytes,
             let parameters = try? Inspect.Request(parsing: request.body),
             (0...Inspect.maxSampleMilliseconds).contains(parameters.milliseconds ?? 0)
         else { return Self.reject(exchange, Inspect.Failure(.invalid, "the body or the duration of the sample is invalid")) }
@@ -144,6 +145,50 @@ final class InspectEndpoint {
             context.traffic.end(sample)
         }
         exchange.onInputClosed { exchange.abort() }
+    }
+
+    // MARK: Forgetting
+
+    /// Serves `Inspect.forgetPath` for a caller who has the role root.
+    func forget(_ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
+        guard request.body.readableBytes <= Self.maxSmallRequestBytes,
+            let parameters = try? Inspect.Request(parsing: request.body), parameters.upTo ?? 0 <= Int64.max
+        else { return Self.reject(exchange, Inspect.Failure(.invalid, "the body or the log index is invalid")) }
+        let caller = JSONGateway.caller(request)
+        caller.follow(exchange)
+        let report = { [self] in
+            _ = caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.reportForgetting($0, on: exchange) }
+        }
+        guard let index = parameters.upTo else { return report() }
+        let client = Requester(user: user, address: request.remoteAddress).client
+        let token = context.kv.propose(.forget(index: index), client: client) { result in
+            switch result {
+            case .done: report()
+            case .denied: Self.reject(exchange, .denied)
+            case .refused: Self.reject(exchange, .init(.invalid, "the members' states differ; run: etclitectl alarm list"))
+            case .unavailable(let reason):
+                Self.reject(exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
+            }
+        }
+        context.withdraw(token, onCancelOf: caller)
+    }
+
+    private func reportForgetting(_ permit: FairSemaphore.Permit, on exchange: HTTPExchange) {
+        let origin = origin(withPeers: true)
+        let handler = NIOLoopBoundBox<((Result<ForgetStatus, HistoryError>) -> Void)?>(nil, eventLoop: context.loop)
+        let work: @Sendable (Inspection) -> Void = { files in
+            let result = Result { () throws(HistoryError) in try files.forgetStatus() }
+            handler.eventLoop.execute { handler.value.take()?(result) }
+        }
+        guard (replica as? any InspectionBackend)?.inspect(work) != nil else { return Self.reject(exchange, .overloaded) }
+        handler.value = { result in
+            defer { extendLifetime(permit) }
+            switch result {
+            case .success(let status):
+                Self.respond(exchange, ByteBuffer(bytes: Inspect.encode(Inspect.ForgetReport(origin, status))))
+            case .failure(let error): Self.reject(exchange, Inspect.Failure(error))
+            }
+        }
     }
 
     // MARK: Responses

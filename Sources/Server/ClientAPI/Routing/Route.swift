@@ -24,7 +24,7 @@ enum Route {
     case backup
     /// A query of the history or the usage of one key store.
     case inspect(Inspect.Query, KeySpace)
-    case traffic
+    case traffic, forget
     /// `/livez` or `/readyz`: all their checks, or a single one.
     case checks(ReadinessHandler.Probe)
     /// Carries the rest of the path after `/v3/`, `/v3beta/` or `/v3alpha/`.
@@ -56,6 +56,7 @@ enum Route {
         // Open as in etcd, but without the command line.
         case .debugVariables: .anyone
         case .localLog, .backup, .traffic: .root(.local)
+        case .forget: .rootOf(.v3, .linearizable)
         // `InspectEndpoint` authenticates the caller, and leaves out the keys that they may not read.
         case .inspect(_, let space): .keys(space == .v2 ? .v2 : .v3)
         }
@@ -70,7 +71,7 @@ enum Route {
         case .authEnable, .authUser, .authRole, .authInvalid: "GET,PUT,DELETE"
         case .localLog: "PUT"
         case .metrics: "GET,HEAD"
-        case .v3, .inspect, .traffic: "POST"
+        case .v3, .inspect, .traffic, .forget: "POST"
         case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks, .debugVariables,
             .backup:
             "GET"
@@ -86,6 +87,7 @@ enum Route {
         if case .v3 = self { return true }
         if case .inspect = self { return verb == .post }
         if case .traffic = self { return verb == .post }
+        if case .forget = self { return verb == .post }
         switch verb {
         case .options, .other: return false
         case .get: if case .localLog = self { return false } else { return true }

@@ -65,6 +65,7 @@ package enum RouteTable {
         Row("/config/local/log", .localLog),
         Row("/etclite/backup", .backup),
         Row(Inspect.trafficPath, .traffic),
+        Row(Inspect.forgetPath, .forget),
     ]
 
     private static let probes: [Row] = ReadinessHandler.Probe.all.map { Row($0.path, .checks($0)) }

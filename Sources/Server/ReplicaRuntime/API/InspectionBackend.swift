@@ -87,6 +87,25 @@ package final class Inspection {
         } while cursor != nil
     }
 
+    package func forgetStatus() throws(HistoryError) -> ForgetStatus {
+        guard !isStale else { throw .unreadable("this member cannot write its latest changes; free some space on its disk") }
+        var status = ForgetStatus()
+        try worker.readState { (reader) throws(StorageError) in
+            let state = try reader.runningState()
+            (status.applied, status.compactedRevision) = (state.forgetting.entry, state.revisions.compacted)
+            status.oldestEvent = try reader.oldestKeyEvent()
+        }
+        guard let forgetter = worker.forgetter else { return status }
+        let directory = DataDirectory(path: forgetter.directory)
+        (status.finished, status.activity) = forgetter.status
+        do throws(StorageError) { status.setAside = try directory.setAsidePaths() } catch { throw .unreadable(error.description) }
+        if let path = forgetter.settings.archiveDirectory { status.copies.append("the archive \(path)") }
+        // The command itself may contain a password.
+        if forgetter.settings.archiveCommand != nil { status.copies.append("the files that --archive-command has stored") }
+        if !FileOperations.isAbsent(directory.etcdOriginal) { status.copies.append("etcd's files in \(directory.etcdOriginal)") }
+        return status
+    }
+
     private func current() throws(HistoryError) -> HistoryPosition {
         if let flushed { return flushed }
         return try worker.readState { (reader) throws(StorageError) in StateMark(try reader.runningState()).position }

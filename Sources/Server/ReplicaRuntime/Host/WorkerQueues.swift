@@ -117,9 +117,11 @@ final class WorkerQueues: LogQueue, StateQueue {
     func holdRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.hold(revision) }
     func releaseRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.release(revision) }
 
-    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) {
+    func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
         let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)
-        submit(.vacuum(awaitsCompaction: awaitsCompaction) { loop.execute { bound.value() } })
+        let done: @Sendable (Unavailable?) -> Void = { reason in loop.execute { bound.value(reason) } }
+        guard !awaitsCompaction else { return submit(.vacuum(awaitsCompaction: true) { done(nil) }) }
+        submit(.vacuum(awaitsCompaction: false) { [worker = threads?.flushWorker] in worker?.erase(isClient: true, done: done) })
     }
 
     private func submit(_ item: ApplyWorker.Item) {

@@ -70,7 +70,7 @@ package final class ReplicaService: @unchecked Sendable {
             }
             let threads = ReplicaThreads(
                 opened, in: service.files.directory, historyEvents: configuration.historyEvents, fileLock: service.files.fileLock,
-                scrubber: scrubber, mailbox: mailbox, logEvent: logEvent, fail: fail)
+                scrubber: scrubber, history: history, mailbox: mailbox, logEvent: logEvent, fail: fail)
             (service.queues.threads, service.files.threads) = (threads, threads)
             service.network.start(
                 service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,

@@ -13,6 +13,7 @@ final class ArchiveWorker: @unchecked Sendable {
     private enum Item: Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
         case makeRoom(Int, done: Inbox<Void>)
+        case forget(upTo: UInt64, done: @Sendable (StorageError?) -> Void)
         case stop
     }
 
@@ -132,6 +133,7 @@ final class ArchiveWorker: @unchecked Sendable {
         let requests = items.compactMap {
             if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
         }
+        for case .forget(let index, let done) in items { archiver.forget(upTo: index, done: done) }
         ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
@@ -143,6 +145,11 @@ final class ArchiveWorker: @unchecked Sendable {
     // MARK: For any thread
 
     var status: ArchiverStatus { published.withLock { $0 } }
+
+    /// See `Archiver.forget`.
+    func forget(upTo index: UInt64, done: @escaping @Sendable (StorageError?) -> Void) {
+        shared.inbox.submit(.forget(upTo: index, done: done))
+    }
 
     /// Sets `Archiver.isSuspended`.
     func setSuspended(_ isSuspended: Bool) { shared.isSuspended.store(isSuspended, ordering: .relaxed) }

@@ -79,6 +79,7 @@ final class FlushWorker: @unchecked Sendable {
     private static let maxCompactionDebt: Int64 = 1_000_000_000
     private var vacuumPages = StepSize(1...256)
     let vacuumWaiters = VacuumWaiters()
+    let eraser = StateEraser()
 
     /// Whether the page cache may hold pages that were useful only while writes were arriving.
     private var hasCachedPages = true
@@ -202,7 +203,9 @@ final class FlushWorker: @unchecked Sendable {
                 }
                 if isStopping { vacuumWaiters.completeAll() } else { completeDueVacuumWaiters() }
                 if retriesCheckpoint, !isStopping { try checkpoint(force: true) }
+                if !isStopping { try eraser.step(store, isCompacting: isCompacting, isVacuuming: isVacuuming) }
             }
+            eraser.failClients(.stopped)
             try closeStore()
         } catch {
             fail(error)
@@ -293,10 +296,10 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private var waitMilliseconds: Int? {
-        if !vacuumWaiters.isEmpty { return 1 }
+        if !vacuumWaiters.isEmpty || eraser.isRunning { return 1 }
         if retriesCheckpoint { return FlushWorker.retryMilliseconds }
         if isVacuuming || isCompacting { return 1 }
-        if isHistoryPinned { return FlushWorker.retryMilliseconds }
+        if isHistoryPinned || eraser.isPending { return FlushWorker.retryMilliseconds }
         if hasCachedPages { return FlushWorker.pauseMilliseconds }
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
     }
@@ -402,12 +405,7 @@ final class FlushWorker: @unchecked Sendable {
         isCompacting = true
         committed.withLock { $0.removeAll() }
         isSwapPending.store(false, ordering: .relaxed)
-        if full.withLock({ isFull in
-            defer { isFull = false }
-            return isFull
-        }) {
-            mailbox.post([.writeStalled(.state, nil)])
-        }
+        if full.withLock({ exchange(&$0, with: false) }) { mailbox.post([.writeStalled(.state, nil)]) }
     }
 
     private func write(_ buffer: WriteBuffer) throws(StorageError) {
@@ -475,6 +473,7 @@ final class FlushWorker: @unchecked Sendable {
         full.withLock { $0 = true }
         flushEnded.notifyAll()
         vacuumWaiters.completeAll()
+        eraser.failClients(.diskFull)
     }
 
     /// Truncates the WAL, which also allows the log to be compacted.

@@ -13,6 +13,7 @@ final class InspectionWorker: Sendable {
     }
 
     let isRecording: Bool
+    let forgetter: Forgetter?
     /// The client API limits the queries in progress.
     private let pool = BackgroundPool(name: "scan", maxThreads: .max, isLowPriority: true)
     private let catalog: Mutex<SegmentCatalog>
@@ -21,8 +22,10 @@ final class InspectionWorker: Sendable {
     private let fail: @Sendable (StorageError) -> Never
 
     init(
-        _ directory: DataDirectory, isRecording: Bool, fileLock: StateFileLock, fail: @escaping @Sendable (StorageError) -> Never
+        _ directory: DataDirectory, isRecording: Bool, fileLock: StateFileLock, forgetter: Forgetter? = nil,
+        fail: @escaping @Sendable (StorageError) -> Never
     ) {
+        self.forgetter = forgetter
         let path = directory.history
         catalog = Mutex(SegmentCatalog(directory: path))
         (self.isRecording, statePath, self.fileLock, self.fail) = (isRecording, directory.stateDatabase, fileLock, fail)

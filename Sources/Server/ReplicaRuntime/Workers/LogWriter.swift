@@ -26,6 +26,7 @@ final class LogWriter: @unchecked Sendable {
     private let inbox = Inbox<Item>()
     private let store: LogStore
     let readerGuard: LongReaderGuard
+    private let eraser: LogEraser
     /// The files that a commit goes to; checked before each one.
     private let dataFiles: FilePresence
     /// Checked at each inspection.
@@ -55,11 +56,11 @@ final class LogWriter: @unchecked Sendable {
     private let stopRequested = Condition()
 
     init(
-        store: LogStore, directory: String, applyWorker: ApplyWorker, mailbox: LoopMailbox,
+        store: LogStore, directory: String, eraser: LogEraser, applyWorker: ApplyWorker, mailbox: LoopMailbox,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         fail: @escaping @Sendable (StorageError) -> Never
     ) {
-        self.store = store
+        (self.store, self.eraser) = (store, eraser)
         let paths = DataDirectory(path: directory)
         readerGuard = LongReaderGuard(file: paths.log, logEvent: logEvent)
         self.directory = directory
@@ -156,6 +157,8 @@ final class LogWriter: @unchecked Sendable {
         if mustInspect {
             // Earlier than the timeout of the inbox, so that an idle thread inspects each time it wakes.
             nextInspection = now + Int64(WriteRetry.inspectionMilliseconds) * 900_000
+            updateStoreCommitIndex()
+            try eraser.step(store, at: now)
             try reclaimExcess(isIdle: now - lastWrite >= LogWriter.idleNanoseconds)
         }
         readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)

@@ -19,7 +19,7 @@ final class ReplicaThreads: Sendable {
 
     init(
         _ opened: OpenedStores, in directory: DataDirectory, historyEvents: Int, fileLock: StateFileLock, scrubber: Scrubber,
-        mailbox: LoopMailbox,
+        history: HistorySettings, mailbox: LoopMailbox,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         let flushWorker = FlushWorker(
@@ -30,7 +30,12 @@ final class ReplicaThreads: Sendable {
         let scanWorker = V2ScanWorker(
             statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
             logEvent: logEvent, fail: fail)
-        inspector = InspectionWorker(directory, isRecording: opened.stateMachine.isRecording, fileLock: fileLock, fail: fail)
+        let logEraser = LogEraser(retention: history.retention, mailbox: mailbox)
+        let forgetter = Forgetter(
+            directory, history, logEnd: opened.log.tail.position.index, scrubber: scrubber, flushWorker: flushWorker,
+            logEraser: logEraser, archiveWorker: opened.archiveWorker, logEvent: logEvent)
+        inspector = InspectionWorker(
+            directory, isRecording: opened.stateMachine.isRecording, fileLock: fileLock, forgetter: forgetter, fail: fail)
         opened.stateMachine.localMember = opened.log.identity.member
         let applyWorker = ApplyWorker(
             stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
@@ -38,8 +43,8 @@ final class ReplicaThreads: Sendable {
         scanWorker.register = { [weak applyWorker] in applyWorker?.submit(.resumeWatch($0)) }
         scanWorker.readWithoutFile = { [weak applyWorker] in applyWorker?.submit(.read($0)) }
         let log = LogWriter(
-            store: opened.log, directory: directory.path, applyWorker: applyWorker, mailbox: mailbox, logEvent: logEvent,
-            fail: fail)
+            store: opened.log, directory: directory.path, eraser: logEraser, applyWorker: applyWorker, mailbox: mailbox,
+            logEvent: logEvent, fail: fail)
         flushThread = WorkerThread(name: "tree") { flushWorker.run() }
         applyThread = WorkerThread(name: "apply") { applyWorker.run() }
         logThread = WorkerThread(name: "log") { log.run() }

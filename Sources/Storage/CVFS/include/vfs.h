@@ -42,6 +42,9 @@ typedef void (*etclite_overwrite_observer)(void *context, struct etclite_stored_
 /* Sets the observer of the connection's main file; NULL removes it. Returns 0 if another VFS has opened the file. */
 int etclite_vfs_observe_overwrites(struct sqlite3 *db, etclite_overwrite_observer observer, void *context);
 
+/* The connection's main file; NULL if another VFS has opened it. */
+struct etclite_stored_file *etclite_vfs_stored_file(struct sqlite3 *db);
+
 /* Reads at most a page of that file as it is stored. Returns a SQLite result code. */
 int etclite_vfs_read_stored(struct etclite_stored_file *file, void *buffer, int amount, long long offset);
 
@@ -118,6 +121,11 @@ int etclite_wal_read_index(struct sqlite3 *db, struct etclite_wal_index *index);
 
 /* Copies the page numbers of `count` committed frames from the WAL index; `first` counts from 0. Returns how many it copied. */
 unsigned int etclite_wal_read_page_numbers(struct sqlite3 *db, unsigned int first, unsigned int count, uint32_t *pages);
+
+/* Writes whole pages to the empty WAL of a sealed database as one transaction, and invalidates the WAL index, as a writer does that
+ * dies while it commits. The connection's next read rebuilds the index (sqlite.org/walformat.html#recovery); other readers wait for
+ * that. SQLite's own way to write a page, sqlite_dbpage, is missing from many builds. Returns a SQLite result code. */
+int etclite_wal_commit_pages(struct sqlite3 *db, const uint32_t *numbers, const unsigned char *pages, int count, uint32_t page_count);
 
 /* Syncs the WAL, if it is open. Returns a SQLite result code. */
 int etclite_wal_sync(struct sqlite3 *db);

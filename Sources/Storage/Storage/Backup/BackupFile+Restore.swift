@@ -73,6 +73,7 @@ extension BackupFile {
         buffer.state.revisions.skip(Int64(options.indexesSkipped))
         if options.marksCompacted { buffer.state.revisions.compacted = buffer.state.revisions.current }
         if let version = options.clusterVersion { buffer.state.clusterVersion = version }
+        buffer.state.forgetting = Forgetting()
         buffer.timeline = Timeline.unassigned
         try store.write(buffer)
         try store.close()

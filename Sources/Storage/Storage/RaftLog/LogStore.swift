@@ -78,7 +78,7 @@ package final class LogStore {
     package static let checkpointBytes = Failpoint.limit(
         "ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: 2 << 20)
     /// `VACUUM` rebuilds the log in memory and delays commits meanwhile, so a larger log keeps its free pages.
-    private static let maxVacuumBytes = 16 << 20
+    package static let maxVacuumBytes = 16 << 20
     private let checkpointBytes: Int
     /// The size of a WAL frame.
     private let frameBytes: Int
@@ -164,7 +164,7 @@ package final class LogStore {
 
     /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
     /// commit must touch a page, or SQLite writes nothing.
-    private static func restartWAL(_ connection: Connection) throws(SQLiteError) {
+    static func restartWAL(_ connection: Connection) throws(SQLiteError) {
         try connection.execute("PRAGMA user_version = \(try connection.integer("PRAGMA user_version") ?? 0)")
     }
 
@@ -363,7 +363,7 @@ package final class LogStore {
     /// Returns true if the whole WAL is in the database file. A checkpoint that cannot fit is not attempted: it would use up the
     /// space that compacting the log needs.
     @discardableResult
-    private func checkpoint(_ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
+    func checkpoint(_ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
         if let free = FileOperations.freeBytes(connection.path), try free < connection.checkpointGrowthBytes() { return false }
         let result = try mapErrors { () throws(SQLiteError) in
             try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)

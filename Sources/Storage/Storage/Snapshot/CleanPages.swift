@@ -1,3 +1,4 @@
+import Glibc
 import SQLite
 
 /// Reads the pages of a database with a pointer map, verifies their checksums, and zeroes the space that is not in use, where
@@ -22,7 +23,7 @@ final class CleanPages {
         case free, firstOverflow, laterOverflow, child
     }
 
-    /// - Parameter connection: Has the `overlay` profile, and makes no more changes.
+    /// - Parameter connection: Has the `overlay` profile or an empty WAL, and makes no more changes.
     init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         (pageBytes, pageCount) = try mapErrors { () throws(SQLiteError) in
@@ -50,6 +51,18 @@ final class CleanPages {
             cleaned += page
         }
         return cleaned
+    }
+
+    /// The cleaned page; nil if the stored one is clean already.
+    func replacement(for number: Int) throws(StorageError) -> [UInt8]? {
+        var page = try readStored(number..<number + 1)
+        let stored = page
+        for range in try unusedRanges(of: page, number) {
+            page.replaceSubrange(range, with: [UInt8](repeating: 0, count: range.count))
+        }
+        guard memcmp(page, stored, pageBytes) != 0 else { return nil }
+        PageChecksum.set(&page, number: UInt32(number))
+        return page
     }
 
     private func unusedRanges(of page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
@@ -177,7 +190,7 @@ final class CleanPages {
 
     private func readStored(_ numbers: Range<Int>) throws(StorageError) -> [UInt8] {
         try mapErrors { () throws(SQLiteError) in
-            try connection.readOverlay(at: (numbers.lowerBound - 1) * pageBytes, count: numbers.count * pageBytes)
+            try connection.readMainFile(at: (numbers.lowerBound - 1) * pageBytes, count: numbers.count * pageBytes)
         }
     }
 

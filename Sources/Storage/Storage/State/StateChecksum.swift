@@ -68,6 +68,7 @@ struct StateChecksum {
             let skipped = state.revisions.skipped
             if !skipped.isEmpty { StateChecksum.add("\(skipped.lowerBound)-\(skipped.upperBound)", to: &sum) }
         }
+        if state.forgetting != Forgetting() { StateChecksum.add("\(state.forgetting.entry) \(state.forgetting.upTo)", to: &sum) }
         if state.ttlClockOffset != 0 { StateChecksum.add("\(state.ttlClockOffset)", to: &sum) }
         for text in [
             "\(state.applied.index)", "\(state.applied.term)", "\(state.time)", "\(state.keysIndex)", state.hash.hex,

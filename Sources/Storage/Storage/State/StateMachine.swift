@@ -42,6 +42,7 @@ package final class StateMachine {
     private var mvccStore: MVCCStore<BufferedMVCCTable>
     private(set) var time: Int64
     private(set) var ttlClockOffset: Int64
+    private var forgetting: Forgetting
     private var sampler = DigestSampler()
     private let reader: StateReader
     /// The retained v2 events, on disk or in the write buffers.
@@ -71,7 +72,7 @@ package final class StateMachine {
         applied = state.applied
         frozenUpTo = state.applied
         flushed = state.applied
-        (time, ttlClockOffset) = (state.time, state.ttlClockOffset)
+        (time, ttlClockOffset, forgetting) = (state.time, state.ttlClockOffset, state.forgetting)
         clusterVersion = state.clusterVersion
         timeline = try reader.timeline()
         members = try reader.members()
@@ -87,7 +88,7 @@ package final class StateMachine {
         var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
         state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
         state.revisions.skipped = mvccStore.skipped
-        state.ttlClockOffset = ttlClockOffset
+        (state.ttlClockOffset, state.forgetting) = (ttlClockOffset, forgetting)
         return state
     }
 
@@ -186,6 +187,9 @@ package final class StateMachine {
             throw .rejected("log index \(entry.index) is a revisions entry in a format that this version does not support")
         }
         guard try isAllowed(command, entry.payload) else { return .denied }
+        if case .forget(let index) = command {
+            forgetting = Forgetting(entry: entry.index.value, upTo: max(forgetting.upTo, min(index, entry.index.value)))
+        }
         mvccStore.table.time = entry.payload.time
         mvccStore.table.client = entry.payload.client
         let isLocal = localMember.map { $0 == entry.payload.proposer.member } ?? true

@@ -15,6 +15,7 @@ package struct StateMetadata: Equatable, Sendable {
     package var clusterVersion: String
     /// The counters of the MVCC store.
     package var revisions = MVCCCounters()
+    package var forgetting = Forgetting()
 
     package init(
         applied: LogPosition = .origin, time: Int64 = 0, keysIndex: UInt64 = 0, hash: StateHash = StateHash(),

@@ -127,7 +127,8 @@ package final class StateWriter {
             """
             UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
                 cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
-                timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?, ttl_clock_offset = ?
+                timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?, ttl_clock_offset = ?,
+                forget_entry = ?, forget_up_to = ?
             """)
         let reader = try StateReader(connection)
         stored = reader
@@ -418,6 +419,8 @@ package final class StateWriter {
         try saveState.bind(13, state.revisions.skipped.lowerBound)
         try saveState.bind(14, state.revisions.skipped.upperBound)
         try saveState.bind(15, state.ttlClockOffset)
+        try saveState.bind(16, Int64(clamping: state.forgetting.entry))
+        try saveState.bind(17, Int64(clamping: state.forgetting.upTo))
         try saveState.run()
     }
 }

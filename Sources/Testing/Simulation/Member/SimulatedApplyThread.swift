@@ -235,7 +235,7 @@ final class SimulatedApplyThread: StateQueue {
     func holdRevision(_ revision: Int64) {}
     func releaseRevision(_ revision: Int64) {}
     /// The flush thread vacuums at random.
-    func vacuum(awaitsCompaction: Bool, completion: @escaping () -> Void) { loop.execute(completion) }
+    func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) { loop.execute { completion(nil) } }
 }
 
 /// Compares the pages of a read with the model. It travels as the cursor's pin; without a real one, compactions overtake reads.

@@ -1,3 +1,4 @@
+import GoCompat
 import Recovery
 
 #if canImport(Glibc)
@@ -128,4 +129,13 @@ struct Console: Sendable {
 /// `write(2)`, under a name that `Console.write` does not shadow.
 private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
     write(descriptor, bytes, count)
+}
+
+extension Console {
+    /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
+    func confirms(_ question: String) -> Bool {
+        err(question + " [y/N] ")
+        let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
+        return answer == "y" || answer == "yes"
+    }
 }

@@ -76,7 +76,7 @@ final class MaintenanceService {
         return message.encoded(header)
     }
 
-    /// Free space is reclaimed automatically. This call does it now, so that the caller sees the effect.
+    /// Free space is reclaimed automatically. This call does it now, and erases the remains of deleted values.
     func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         // etcd's response does not even have a header.
         context.cluster.reclaimSpace(awaitsCompaction: false) { reason in

@@ -22,6 +22,7 @@ package final class Archiver {
     private var shippers: [Shipper] = []
     private var budget: HistoryBudget
     private var recentSpace = RecentSpace()
+    private var forgetting: (index: UInt64, done: (StorageError?) -> Void)?
     private var isLoaded = false
     private var isStopping = false
     /// When the retention of the removed segments ends, in monotonic nanoseconds.
@@ -67,7 +68,8 @@ package final class Archiver {
         reportInterruption(progress, at: now)
         applyRetention(progress, at: now, neededBytes: neededBytes)
         if inventory.isComplete, !isSuspended {
-            if !isStopping { startBaseIfDue(progress, at: time) }
+            continueForgetting(at: now)
+            if !isStopping, forgetting == nil { startBaseIfDue(progress, at: time) }
             for (offset, shipper) in shippers.enumerated() {
                 shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: now)
             }
@@ -124,20 +126,23 @@ package final class Archiver {
             recentlyTakenBytes: taken ?? 0)
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
         baseMaker.enforce(budget, at: now)
-        let patience = max(settings.archiveInterval, 10 * HistorySettings.second)
         let removed = inventory.applyRetention(
             budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention,
             awaitsBase: baseFits(progress, in: budget.keptBytes),
-            now: now
-        ) { [shippers] item in
-            let waiting = shippers.filter { $0.progress.lacks(item) }
-            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
-        }
+            now: now, shipping: shipping(at: now))
         for item in removed { for shipper in shippers { shipper.handleRemoval(of: item) } }
         for item in removed where !item.file.isBase {
             removedRetentionEnd = max(removedRetentionEnd, item.writtenAt + settings.retention)
         }
         status.isLimitedBySize = now < removedRetentionEnd
+    }
+
+    private func shipping(at now: Int64) -> (HistoryItem) -> HistoryContents.Shipping {
+        let patience = max(settings.archiveInterval, 10 * HistorySettings.second)
+        return { [shippers] item in
+            let waiting = shippers.filter { $0.progress.lacks(item) }
+            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
+        }
     }
 
     /// The size of the member's databases and incoming snapshots. The history gives way to their growth without a delay.
@@ -188,6 +193,26 @@ package final class Archiver {
         let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
         status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
+    }
+
+    // MARK: Forgetting
+
+    /// Makes the next steps remove each segment that has an entry up to `index`, and all base snapshots, because even a later one
+    /// has the old revisions that were not yet compacted. One request at a time.
+    package func forget(upTo index: UInt64, done: @escaping (StorageError?) -> Void) { forgetting = (index, done) }
+
+    private func continueForgetting(at now: Int64) {
+        guard let (index, done) = forgetting else { return }
+        baseMaker.cancel()
+        let segments = inventory.contents.segments.filter { $0.start < index }
+        if segments.contains(where: \.file.isOpen) { return writer.endSegment() }
+        // An archive that works gets no gap.
+        guard !baseMaker.isRunning, !segments.map(shipping(at: now)).contains(.due) else { return }
+        let items = segments + inventory.contents.bases
+        for item in items + [baseMaker.staged].compactMap({ $0 }) { for shipper in shippers { shipper.handleRemoval(of: item) } }
+        baseMaker.discardStaged()
+        forgetting = nil
+        done(inventory.remove(items))
     }
 
     // MARK: Shutdown

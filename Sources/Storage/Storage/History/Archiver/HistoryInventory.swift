@@ -155,7 +155,13 @@ struct HistoryInventory {
             budget, otherBytes: reservedBytes, retention: retention, awaitsBase: awaitsBase, now: now, shipping: shipping
         )
         .filter { isComplete || isOverBudget || !$0.file.isBase }
-        // A file that cannot be removed is found again by the next listing.
+        remove(removed)
+        return removed
+    }
+
+    /// Returns the last error. A file that cannot be removed is found again by the next listing.
+    @discardableResult
+    mutating func remove(_ removed: [HistoryItem]) -> StorageError? {
         var failure: StorageError?
         for path in removed.map(\.path) {
             do { try FileOperations.remove(path) } catch { failure = error }
@@ -167,7 +173,7 @@ struct HistoryInventory {
         }
         let files = Set(removed.map(\.file))
         if !files.isEmpty { contents.remove(where: files.contains) }
-        return removed
+        return failure
     }
 }
 

@@ -1,0 +1,111 @@
+import GoCompat
+import History
+import InspectProto
+import Presentation
+
+/// `etclitectl forget`: shows what goes and what remains, asks, and waits for the members. See "Erasing a secret" in docs/history.md.
+struct ForgetCommand {
+    static let command = Command(
+        name: "forget", usage: "Erases the history before a moment on every member", argumentsUsage: "[options] --before <when>",
+        description: """
+            Erases old changes from each member's history, Raft log, base snapshots and set-aside files, and compacted values from its
+            database. A member that is down does so when it returns. Needs the role root, asks first, and cannot be undone.
+
+            <when> is \(Moment.syntax).
+
+            The exit status is 1 unless every member has finished.
+            """,
+        flags: [
+            Flag("before", kind: .string(), usage: "erase the changes up to this moment (required)"),
+            Flag("wait", kind: .duration(default: 600_000_000_000, text: "10m0s"), usage: "how long to wait for the members"),
+            Flag("yes", "y", kind: .bool, usage: "do not ask"),
+            Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API, and read @N as a v2 index"),
+        ], action: .v3(run))
+
+    private let client: InspectClient
+    private let console: Console
+    private let origin: Inspect.Origin
+    private let endpoints: [V3.Endpoint]
+
+    private var members: [UInt64] { ([origin.member] + origin.peers.map(\.member)).sorted() }
+
+    @Sendable static func run(_ invocation: V3.Invocation) async throws {
+        guard let moment = try invocation.moment("before"), invocation.arguments.isEmpty else {
+            throw CommandError(
+                v3: "forget applies to all keys, and needs --before, such as --before now", status: CommandError.badUsage)
+        }
+        let client = try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
+        let (first, endpoint): (Inspect.ForgetReport, _) = try await client.callAny(Inspect.forgetPath, Inspect.Request())
+        let history = try await HistoryClient(client, space: invocation.keySpace, console: invocation.console)
+        guard !history.isInFuture(moment) else {
+            throw CommandError(v3: "--before is in the future; check its date and time zone")
+        }
+        // The present needs no history, which may be turned off.
+        let position = moment == .latest ? history.now : try await history.position(at: moment)
+        let command = ForgetCommand(
+            client: client, console: invocation.console, origin: first.origin,
+            endpoints: [endpoint] + client.otherEndpoints(than: endpoint, first.origin))
+        command.printPreview(position, await command.statuses(), compacted: first.status.compactedRevision)
+        guard invocation.flags.bool("yes") || invocation.console.confirms("Forget? This cannot be undone.") else {
+            throw CommandError(lines: "\nNothing was erased. To forget, answer y or add --yes.")
+        }
+        var request = Inspect.Request()
+        request.upTo = position.index
+        let accepted: Inspect.ForgetReport
+        do throws(Inspect.Failure) { accepted = try await client.call(Inspect.forgetPath, request, at: endpoint) } catch {
+            throw CommandError(v3: error.message)
+        }
+        try await command.wait(for: accepted.status.applied, atMost: .nanoseconds(invocation.flags.duration("wait")))
+    }
+
+    /// By member ID, of the members that respond.
+    private func statuses() async -> [UInt64: ForgetStatus] {
+        let results: [Result<Inspect.ForgetReport, _>] = await client.callAll(
+            Inspect.forgetPath, Inspect.Request(), at: endpoints)
+        let reports = results.compactMap { try? $0.get() }.filter { $0.origin.cluster == origin.cluster }
+        return Dictionary(reports.map { ($0.origin.member, $0.status) }) { first, _ in first }
+    }
+
+    private func printItem(_ text: String, of member: UInt64) {
+        console.line("  member \(String(member, radix: 16)): \(SafeText.printable(text))")
+    }
+
+    private func printPreview(_ position: HistoryPosition, _ statuses: [UInt64: ForgetStatus], compacted: Int64) {
+        console.line("Every member will erase:")
+        console.line("  the changes up to \(position.text), and the later ones that share a file with them")
+        console.line("  all its base snapshots, so that only an archive or a backup can restore an earlier state")
+        console.line("  all files that it has set aside, whatever their age")
+        for member in members { for path in statuses[member]?.setAside ?? [] { printItem(path, of: member) } }
+        console.line("Old values will remain in:")
+        console.line("  the keys that had them at that moment, and the history of each such key's next change")
+        if max(compacted, 1) < position.revision {
+            console.line("  the v3 revisions that are not compacted; first run: etclitectl compaction \(position.revision)")
+        }
+        if statuses.values.contains(where: { $0.oldestEvent > 0 && $0.oldestEvent <= position.keysIndex }) {
+            console.line("  the v2 events that are kept for watches, until --history-events newer ones replace them")
+        }
+        console.line("  every backup and saved snapshot, and the disks of removed members")
+        for member in members {
+            for copy in statuses[member]?.copies ?? ["no response, so its archive is unknown"] { printItem(copy, of: member) }
+        }
+    }
+
+    /// Waits for the members that respond.
+    private func wait(for entry: UInt64, atMost limit: Duration) async throws {
+        let deadline = ContinuousClock.now + limit
+        var latest = await statuses()
+        while latest.values.contains(where: { $0.finished < entry }), ContinuousClock.now < deadline {
+            try await Task.sleep(for: .milliseconds(500))
+            latest = await statuses()
+        }
+        console.line("The cluster has accepted the command:")
+        for member in members {
+            printItem(latest[member].map { $0.finished >= entry ? "done" : $0.activity } ?? "no response", of: member)
+        }
+        guard members.allSatisfy({ latest[$0]?.finished ?? 0 >= entry }) else {
+            throw CommandError(
+                v3: "not every member has finished. Each continues by itself, also after a restart; "
+                    + "look for \"forgot the history\" in its log")
+        }
+    }
+}

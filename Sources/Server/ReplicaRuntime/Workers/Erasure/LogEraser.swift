@@ -1,0 +1,69 @@
+import Raft
+import ReplicaCore
+import Storage
+import Synchronization
+
+/// Removes entries from `log.db` and its WAL for good: those beyond the retention, and those that are to be forgotten.
+///
+/// The replica compacts them as it does any others, once the state is durable and no snapshot needs them.
+///
+/// `@unchecked Sendable`: confined to the log thread, except for `requests`.
+final class LogEraser: @unchecked Sendable {
+    private struct Request {
+        let index: Index
+        let done: @Sendable () -> Void
+    }
+
+    private let requests = Mutex<[Request]>([])
+    private var waiting: [Request] = []
+    private let mailbox: LoopMailbox
+    /// Nanoseconds; the times are monotonic.
+    private let retention: Int64
+    private var lastExpiry = WallClock.monotonic
+    private var notBefore = Int64.min
+    /// The last entry to erase; nil if there is no work.
+    private var target: Index?
+    /// The compaction point at the last erasure of this process.
+    private var erased: Index = 0
+
+    /// Commits wait for the rebuild, and a busy log may never get as short as `LogStore.maxVacuumBytes`.
+    private static let maxRequestedRebuildBytes = 64 << 20
+    /// Each attempt makes commits wait for the reader that blocks it.
+    private static let retryNanoseconds = 5 * HistorySettings.second
+
+    /// - Parameter retention: 0 turns off only the history. Lagging members still need a log, which then has the default.
+    init(retention: Int64, mailbox: LoopMailbox) {
+        (self.retention, self.mailbox) = (retention > 0 ? retention : HistorySettings().retention, mailbox)
+    }
+
+    /// Calls `done` on the log thread once no byte of the entries up to `index` is left. Callable from any thread.
+    func erase(upTo index: Index, done: @escaping @Sendable () -> Void) {
+        requests.withLock { $0.append(Request(index: index, done: done)) }
+    }
+
+    func step(_ store: LogStore, at now: Int64) throws(StorageError) {
+        for request in requests.withLock({ exchange(&$0, with: []) }) {
+            waiting.append(request)
+            target = max(target ?? 0, request.index)
+        }
+        if target == nil, now - lastExpiry >= retention / 4 {
+            lastExpiry = now
+            let expired = try store.lastCommittedIndex(before: max(0, WallClock.systemTime) - retention)
+            if expired > erased { target = expired }
+            // For a log that is too large to rebuild. Entries expire only in a quiet log, which can afford the writes.
+            try store.setSecureDelete(expired > store.compactionPoint.position.index)
+        }
+        guard let target, now >= notBefore else { return }
+        guard store.compactionPoint.position.index >= target else { return mailbox.post([.logExpired(target)]) }
+        try store.setSecureDelete(false)
+        let rebuilds = try store.bytesUsed() <= (waiting.isEmpty ? LogStore.maxVacuumBytes : Self.maxRequestedRebuildBytes)
+        if !rebuilds, !waiting.isEmpty {
+            self.target = max(target, store.committed)
+        } else if try store.erase(rebuilds: rebuilds) {
+            (self.target, erased) = (nil, store.compactionPoint.position.index)
+            for request in exchange(&waiting, with: []) { request.done() }
+        } else {
+            notBefore = now + Self.retryNanoseconds
+        }
+    }
+}

@@ -1,0 +1,109 @@
+import ReplicaCore
+import Storage
+import Synchronization
+
+/// Runs an `ErasurePass` between flushes, for defragmentations and for the `Forgetter`.
+///
+/// `@unchecked Sendable`: confined to the flush thread, except for `requests` and `onForgetting`.
+final class StateEraser: @unchecked Sendable {
+    private struct Request {
+        /// A client gets an error if the pass is held up. The `Forgetter` waits, also for the transfers of earlier states.
+        let isClient: Bool
+        let done: @Sendable (Unavailable?) -> Void
+        /// Whether the request is older than the current pass.
+        var isCovered = false
+        /// Whether it is left to wait for transfers.
+        var isErased = false
+    }
+
+    /// Called with the state's latest `Forgetting`, whether an entry, a snapshot or the start has brought it.
+    let onForgetting = Hook<Forgetting>()
+    private var reported = Forgetting()
+    private let requests = Mutex<[Request]>([])
+    /// The compaction whose rows must be deleted before the current pass; nil if no pass is wanted.
+    private var compacted: Int64?
+    private var pass: ErasurePass?
+    /// Monotonic nanoseconds.
+    private var lastProgress: Int64 = 0
+    private var notBefore = Int64.min
+
+    private static let retryNanoseconds: Int64 = 250_000_000
+    private static let clientTimeoutNanoseconds: Int64 = 30_000_000_000
+
+    var isPending: Bool { requests.withLock { !$0.isEmpty } }
+    var isRunning: Bool { pass != nil && WallClock.monotonic >= notBefore }
+
+    /// Callable from any thread, which must then wake the flush thread.
+    func add(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
+        requests.withLock { $0.append(Request(isClient: isClient, done: done)) }
+    }
+
+    /// Callable from any thread.
+    func failClients(_ reason: Unavailable) { complete(reason, where: \.isClient) }
+
+    private func complete(_ reason: Unavailable?, where isDue: (Request) -> Bool) {
+        let due = requests.withLock { requests in
+            defer { requests.removeAll(where: isDue) }
+            return requests.filter(isDue)
+        }
+        for request in due { request.done(reason) }
+    }
+
+    func step(_ store: StateWriter, isCompacting: Bool, isVacuuming: Bool) throws(StorageError) {
+        if store.state.forgetting != reported {
+            reported = store.state.forgetting
+            onForgetting.call(reported)
+        }
+        defer { complete(nil) { $0.isErased && ($0.isClient || !store.isFrozen) } }
+        // A snapshot may have replaced the file.
+        if pass?.store !== store { pass = nil }
+        guard requests.withLock({ $0.contains { !$0.isErased } }) else {
+            (compacted, pass) = (nil, nil)
+            return
+        }
+        let now = WallClock.monotonic
+        if compacted == nil {
+            (compacted, lastProgress) = (store.state.revisions.compacted, now)
+            requests.withLock { for offset in $0.indices { $0[offset].isCovered = true } }
+        }
+        if !store.isCompacted(upTo: compacted ?? 0) {
+            if isCompacting { lastProgress = now }
+        } else if isVacuuming, !store.isFrozen {
+            // The pages that the vacuum returns need no zeros.
+            lastProgress = now
+        } else if now >= notBefore {
+            if try advance(store) { lastProgress = now } else { notBefore = WallClock.monotonic + Self.retryNanoseconds }
+        }
+        guard now - lastProgress > Self.clientTimeoutNanoseconds else { return }
+        failClients(.failed("a long read or a full disk keeps deleted values in tree.db; remove the cause, and defragment again"))
+    }
+
+    /// Returns false if the pass is held up.
+    private func advance(_ store: StateWriter) throws(StorageError) -> Bool {
+        do throws(StorageError) {
+            if pass == nil { pass = try ErasurePass(store) }
+            let progress = try pass?.step()
+            if progress == .complete {
+                (compacted, pass) = (nil, nil)
+                requests.withLock { for offset in $0.indices { $0[offset].isErased = $0[offset].isCovered } }
+            }
+            return progress != .blocked
+        } catch .rejected(let reason) {
+            complete(.failed(reason)) { _ in true }
+        } catch {
+            guard let stall = error.writeStall else { throw error }
+            if stall == .diskFull { failClients(.diskFull) }
+        }
+        return false
+    }
+}
+
+extension FlushWorker {
+    /// Erases the rows that the flushes and compactions so far have deleted, then calls `done` on any thread.
+    func erase(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
+        eraser.add(isClient: isClient, done: done)
+        // Checked after adding, so that either this or the stall itself fails the request.
+        if isDiskFull { eraser.failClients(.diskFull) }
+        submit(.vacuum)
+    }
+}
