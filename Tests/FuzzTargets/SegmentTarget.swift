@@ -13,7 +13,7 @@ extension FuzzTarget {
         try withScratchDirectory { path in
             let (name, original) = try validSegment.get()
             try original.write(to: path + "/" + name, editedBy: input)
-            guard let directory = try? HistoryDirectory(archived: path), let window = directory.windows.first else {
+            guard let directory = try? ArchivedTimeline(path).open(), let window = directory.windows.first else {
                 return false
             }
             for space in KeySpace.allCases {

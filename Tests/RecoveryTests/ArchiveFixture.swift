@@ -56,19 +56,24 @@ struct ModelLog {
     /// - Parameters:
     ///   - fork: From this index on, the entries are those of another seed.
     ///   - forcedAt: The index of a membership entry without a time, with which `--force-new-cluster` starts a new timeline.
-    init(seed: UInt64 = 1, count: Int = 60, fork: Int? = nil, forcedAt: Int? = nil) {
+    ///   - clockSteps: The seconds by which the time of day is stepped, by index.
+    init(seed: UInt64 = 1, count: Int = 60, fork: Int? = nil, forcedAt: Int? = nil, clockSteps: [Int: Int] = [:]) {
         var (tree, store) = (KeyTree(table: MemoryNodeTable(), index: 0), MVCCStore(table: MemoryMVCCTable()))
         var (random, term) = (SeededGenerator(seed: seed), UInt64(2))
         let commands = RandomCommands(keys: 6, valueBytes: 300)
         states = [State(tree, store)]
         for index in 1...count {
             if index == fork { random = SeededGenerator(seed: seed + 1000) }
+            let shift = clockSteps.filter { $0.key <= index }.values.reduce(0, +)
             // Two clusters never have the same times.
-            let time = ModelLog.time(index) - Int64(seed - 1)
+            let time = ModelLog.time(index + shift) - Int64(seed - 1)
             let payload: EntryPayload
             if index == 1 || index == forcedAt {
                 payload = MemberFixture.add(UInt64(index), isLearner: index > 1)
                 _ = tree.skipIndex()
+            } else if let step = clockSteps[index] {
+                let second = HistorySettings.second
+                payload = ClockCodec.encode(step: Int64(step) * second, ttlClockOffset: Int64(-shift) * second, time: time, request: UInt64(index))
             } else if index % 17 == 0 {
                 (payload, term) = (.empty, term + 1)
             } else if index % 25 == 0 || random.chance(55) {

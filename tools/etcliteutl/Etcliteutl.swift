@@ -33,18 +33,18 @@ import Recovery
 struct Etcliteutl: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "etcliteutl",
-        abstract: "Inspect, back up, restore and rebuild etclite data directories. The input is never modified.",
+        abstract: "Inspect, back up, restore and rebuild etclite data directories. Only prune and defrag modify their input.",
         discussion: """
             A data directory can be inspected or backed up while a server is running on it.
             The commands of etcd's etcdutl also work, with its syntax and exit codes: snapshot status, snapshot restore, hashkv, \
-            defrag and version. Only defrag changes its directory.
+            defrag and version.
             Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
             """,
         version: "etcliteutl version: \(BuildVersion.etclite)",
         subcommands: [
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
             UsageCommand.self, CheckCommand.self, BackupCommand.self,
-            VerifyCommand.self,
+            VerifyCommand.self, PruneCommand.self,
             RestoreCommand.self, ExportCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self,
             CompletionCommand.self,
             UICommand.self,

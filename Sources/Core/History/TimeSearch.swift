@@ -35,7 +35,7 @@ package struct TimeSearch {
     /// Steps that add up to less, such as a leap second, cast no doubt.
     private static let minCorrection = 2 * second
     /// How long a clock is suspected of having been wrong before a step. Without a bound, one step would spoil a whole archive.
-    private static let maxDoubt = 86_400 * second
+    package static let maxDoubt = 86_400 * second
     /// How long after its last entry an archive or a backup is taken to be current.
     private static let maxTimePastEnd = 600 * second
     private static let maxChoices = 16

@@ -1,29 +1,33 @@
 import Glibc
 import History
+import Presentation
 import Storage
 
 extension Archive {
     /// Like `init`, but explains why a path is no archive.
-    package static func require(_ path: String) throws(RecoveryError) -> Archive {
-        guard access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
-        if let archive = Archive(path) { return archive }
+    package static func require(_ path: String, source: ArchiveSource = ArchiveSource()) throws(RecoveryError) -> Archive {
+        guard source.isRemote || access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        if let archive = Archive(path, source: source) { return archive }
+        guard !source.isRemote else {
+            throw .rejected("--list-command printed no name of a segment or a base snapshot; make it print one name a line, without a directory")
+        }
         throw .rejected(
             "\(path) is not an archive: neither it nor a timeline directory in it has a readable log-*.db or base-*.db; give the "
                 + "server's --archive-dir, or a copy of it that is decrypted and has the original file names")
     }
 
-    /// Opens one timeline.
+    /// Lists one timeline.
     ///
     /// - Parameter timeline: Its ID. It may be nil only if the archive has a single one.
-    package func open(timeline: String? = nil) throws(RecoveryError) -> HistoryDirectory {
+    package func open(timeline: String? = nil) throws(RecoveryError) -> ArchivedTimeline {
         let named = directories.first { Archive.timeline(of: $0)?.description == timeline && timeline != nil }
         if let directory = named ?? (directories.count == 1 ? directories.first : nil) {
-            let opened = try mappingStorageErrors { () throws(StorageError) in try HistoryDirectory(archived: directory) }
-            if timeline == nil || opened.timeline?.description == timeline { return opened }
+            let opened = try mappingStorageErrors { () throws(StorageError) in try ArchivedTimeline(directory, source: source) }
+            if timeline == nil || named != nil || (try? opened.outline())?.timeline?.description == timeline { return opened }
         }
         let lines = directories.map { directory in
             do {
-                let opened = try HistoryDirectory(archived: directory)
+                let opened = try ArchivedTimeline(directory, source: source).outline()
                 return "  \(opened.timeline?.description ?? directory): \(opened.restorableText)"
             } catch { return "  \(Archive.timeline(of: directory)?.description ?? directory): \(error)" }
         }
@@ -32,7 +36,36 @@ extension Archive {
     }
 }
 
-extension HistoryDirectory {
+extension ArchivedTimeline {
+    /// One of the ignored files may be the end of the archive.
+    var ignoredFileNotices: [String] {
+        ignoredNames.map { "\(directory)/\($0) is ignored, because it does not have the name of a segment or a base snapshot" }
+    }
+
+    /// Opens the files for a query. If they have a defect, it opens all, so that the query's error describes the whole archive.
+    func open(for scope: StoreView.Scope, progress: ProgressReport?) throws(StorageError) -> HistoryDirectory {
+        let (moments, withBases): ([Moment], Bool) =
+            switch scope {
+            case .everything: ([], true)
+            case .keys(let moment): ([moment ?? .latest], true)
+            case .changes(let start, let end): (start.map { [$0, end ?? .latest] } ?? [], false)
+            }
+        var ranges: [ClosedRange<UInt64>] = []
+        for moment in moments { for space in KeySpace.allCases { ranges.append(try range(around: moment, in: space)) } }
+        if let start = ranges.map(\.lowerBound).min(), let end = ranges.map(\.upperBound).max() {
+            let part =
+                if withBases { try openFromBase(start...end, progress: progress) } else {
+                    try open(start...end, withBases: false, progress: progress)
+                }
+            if part.unreadable.isEmpty, part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) }) {
+                return part
+            }
+        }
+        return try open(withBases: withBases, progress: progress)
+    }
+}
+
+extension HistoryExtent {
     /// The states that can be restored, for an operator.
     package var restorableText: String {
         let ranges = restorable.map { $0.start == $0.end ? $0.end.label : "\($0.start.label) to \($0.end.label)" }

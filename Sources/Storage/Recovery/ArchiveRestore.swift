@@ -17,7 +17,7 @@ package struct ArchiveRestore {
     package let newest: HistoryPosition
     /// Added to the revision and the v2 index.
     package let bump: UInt64
-    private let history: HistoryDirectory
+    private let files: ArchivedTimeline
     private let unreadableTimelines: [String]
 
     /// The bump that etcd's documentation recommends for Kubernetes.
@@ -26,19 +26,22 @@ package struct ArchiveRestore {
     /// - Parameters:
     ///   - moment: Nil chooses the end of the archive.
     ///   - bump: Nil chooses one that leads well past every revision in the archive.
-    package init(_ path: String, timeline: String? = nil, to moment: Moment? = nil, in space: KeySpace = .v3, bump: UInt64? = nil)
+    package init(_ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, to moment: Moment? = nil, in space: KeySpace = .v3, bump: UInt64? = nil)
         throws(RecoveryError)
     {
-        let archive = try Archive.require(path)
-        let history = try archive.open(timeline: timeline)
-        guard let newest = history.windows.last?.end, let timeline = history.timeline else {
-            throw history.refusal("no file of the archive is readable")
+        let archive = try Archive.require(path, source: source)
+        let (files, moment) = (try archive.open(timeline: timeline), moment ?? .latest)
+        let (part, outline) = try mappingStorageErrors { () throws(StorageError) in
+            (try files.open(files.range(around: moment, in: space), withBases: false), try files.outline())
         }
-        let target = try history.position(at: moment ?? .time(.max), in: space)
-        (self.history, self.timeline, self.target, self.newest) = (history, timeline, target, newest)
+        guard let newest = outline.windows.last?.end, let timeline = outline.timeline else {
+            throw outline.refusal("no file of the archive is readable")
+        }
+        let target = try outline.position(at: moment, in: space, of: part.history)
+        (self.files, self.timeline, self.target, self.newest) = (files, timeline, target, newest)
         // Clients may have seen the revisions of the other timelines too.
-        let others = archive.directories.filter { $0 != history.path }.map {
-            (path: $0, end: try? HistoryDirectory(archived: $0).windows.last?.end)
+        let others = archive.directories.filter { $0 != files.path }.map {
+            (path: $0, end: try? ArchivedTimeline($0, source: source).outline().windows.last?.end)
         }
         unreadableTimelines = others.filter { $0.end == nil }.map(\.path)
         // Each of those may have begun with a bump of its own.
@@ -54,21 +57,50 @@ package struct ArchiveRestore {
         return ((UInt64(clamping: distances.max() ?? 0) + bumpStep / 2) / bumpStep + 1) * bumpStep
     }
 
-    /// Defects of the archive that do not prevent this restore.
+    /// The defects of the archive that have been seen so far, and do not prevent this restore.
     package var notices: [String] {
-        history.unreadable.map { "not used: \($0.error)" } + history.gaps.map { "the archive has a gap: \($0.text)" }
-            + history.ignoredFileNotices
+        let outline = try? files.outline()
+        let defects = (outline?.unreadable ?? []).map { "not used: \($0.error)" }
+        return defects + (outline?.gaps ?? []).map { "the archive has a gap: \($0.text)" } + files.ignoredFileNotices
             + unreadableTimelines.map { "\($0) is unreadable; it may be newer, and have revisions beyond the bump" }
     }
 
+    /// Opens the base snapshot and the segments up to the target, which were so far judged by their names.
+    @discardableResult
+    package func openFiles(progress: ProgressReport? = nil) throws(RecoveryError) -> HistoryDirectory {
+        let (history, outline) = try mappingStorageErrors { () throws(StorageError) in
+            (try files.openFromBase(target.index...target.index, progress: progress), try files.outline())
+        }
+        try outline.requireRestorable(target)
+        return history
+    }
+
+    /// Goes back to an earlier base snapshot if the last one proves to be damaged.
+    private func replay(_ history: HistoryDirectory, into path: String, _ progress: ProgressReport?) throws(StorageError)
+        -> HistoryReplay.Report
+    {
+        do { return try HistoryReplay(history: history, progress: progress).run(upTo: target.index, into: path) } catch {
+            guard case .corrupted(let file, _, _) = error, let base = history.bases.first(where: { $0.path == file }),
+                files.exclude(base.file, because: error), let earlier = try? openFiles(progress: progress)
+            else { throw error }
+            var report = try replay(earlier, into: path, progress)
+            report.skipped.insert(error, at: 0)
+            return report
+        }
+    }
+
+    package func run(as member: Restore, into path: String) throws(RecoveryError) -> Report {
+        try run(as: member, with: DirectoryBuilder(path))
+    }
+
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
-    package func run(as member: Restore, into path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+        let history = try openFiles(progress: progress)
         var member = member
         member.indexBump = bump
-        return try DirectoryBuilder(path).build(
+        return try builder.build(
             { (directory: DataDirectory) throws(StorageError) in
-                let replayed = try HistoryReplay(history: history, progress: progress)
-                    .run(upTo: target.index, into: directory.stateDatabase)
+                let replayed = try replay(history, into: directory.stateDatabase, progress)
                 Failpoint.hit("restore.replayed")
                 guard StateMark(replayed.state).position == target else {
                     throw .rejected("\(history.path) changed during the restore; run etcliteutl verify on it, and try again")
@@ -76,16 +108,19 @@ package struct ArchiveRestore {
                 let description = "restored from the archive of timeline \(timeline) at index \(target.index)"
                 let options = try member.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
                 _ = try BackupFile.startCluster(in: directory, from: history.path, as: options)
-                return Report(directory: path, identity: options.identity, replay: replayed)
+                return Report(directory: builder.path, identity: options.identity, replay: replayed)
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
     }
 }
 
-extension HistoryDirectory {
+extension HistoryExtent {
     /// Resolves a moment to a state that can be restored.
-    fileprivate func position(at moment: Moment, in space: KeySpace) throws(RecoveryError) -> HistoryPosition {
+    ///
+    /// - Parameter history: The part around the moment.
+    fileprivate func position(at moment: Moment, in space: KeySpace, of history: RecordedHistory) throws(RecoveryError) -> HistoryPosition {
         let position: HistoryPosition
         do throws(HistoryError) {
+            if case .index(let index) = moment { try windows.require(after: index, upTo: index) }
             position = try history.position(at: history.index(at: moment, in: space))
             if case .time(let time) = moment, position.index == windows.last?.end.index, unreadableAfterEnd.isEmpty {
                 try TimeSearch.require(time, isNear: position)
@@ -102,11 +137,15 @@ extension HistoryDirectory {
         if case .time = moment, position.index == windows.last?.end.index, !unreadableAfterEnd.isEmpty {
             throw refusal("the archive continues after \(position.label), but those entries cannot be read")
         }
+        try requireRestorable(position)
+        return position
+    }
+
+    fileprivate func requireRestorable(_ position: HistoryPosition) throws(RecoveryError) {
         guard restorable.contains(where: { $0.contains(position.index) }) else {
             throw refusal("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
         }
         guard position.index > 0 else { throw refusal("the first entry has index 1") }
-        return position
     }
 
     /// An error that says what the archive lacks, and what it can restore.
@@ -117,14 +156,5 @@ extension HistoryDirectory {
             restorable.last.map { "Choose a restorable state, such as --to \($0.end.index), or \(fetch)" }
             ?? "To restore, \(fetch)"
         return .rejected("\(path): \(problem)\n" + facts.map { "  \($0)\n" }.joined() + remedy)
-    }
-
-    /// Names the files that look like renamed segments or base snapshots, since one of them may be the end of the archive.
-    var ignoredFileNotices: [String] {
-        let path = Archive.locate(path).directory
-        return FileOperations.names(in: path).filter { name in
-            !name.hasPrefix(".") && name.contains(".db") && HistoryFile(name: name) == nil
-                && !["-journal", ".partial"].contains(where: name.hasSuffix)
-        }.map { "\(path)/\($0) is ignored, because it does not have the name of a segment or a base snapshot" }
     }
 }

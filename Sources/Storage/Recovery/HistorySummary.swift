@@ -16,6 +16,13 @@ package struct HistorySummary: Sendable {
     package private(set) var problems: [String] = []
 
     init(_ path: String, open: () throws(StorageError) -> HistoryDirectory) {
+        self.init(summarizing: path) { () throws(StorageError) in
+            let files = try open()
+            return (files, files.bases.map(\.mark.position), files.segments.count)
+        }
+    }
+
+    private init(summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)) {
         self.path = path
         timeline = Archive.timeline(of: path)
         let (directory, prefix) = Archive.locate(path)
@@ -23,18 +30,23 @@ package struct HistorySummary: Sendable {
             $0 + (FileOperations.size(directory + "/" + $1.name) ?? 0)
         }
         do {
-            let files = try open()
+            let (files, positions, count) = try read()
             (timeline, windows, gaps, restorable) = (files.timeline, files.windows, files.gaps, files.restorable)
-            (bases, segments) = (files.bases.map(\.mark.position), files.segments.count)
+            (bases, segments) = (positions, count)
             problems = files.unreadable.map(\.error.description)
         } catch { problems = [error.description] }
     }
 
-    /// Summarizes each timeline. Only the headers of the files are read.
+    /// Summarizes each timeline. Most files are judged by their names.
     package static func timelines(of archive: Archive, progress: ProgressReport? = nil) -> [HistorySummary] {
         archive.directories.sorted().map { path in
             progress?("reading \(path)", 0, nil)
-            return HistorySummary(path) { () throws(StorageError) in try HistoryDirectory(archived: path) }
+            return HistorySummary(summarizing: path) { () throws(StorageError) in
+                let timeline = try ArchivedTimeline(path, source: archive.source)
+                var bases: [HistoryPosition?] = []
+                for file in timeline.files where file.isBase { bases.append(try timeline.position(at: file.start)) }
+                return (try timeline.outline(), bases.compactMap { $0 }, timeline.files.count { !$0.isBase })
+            }
         }
     }
 }

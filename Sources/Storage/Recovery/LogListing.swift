@@ -70,7 +70,7 @@ package struct LogListing: Sendable {
     package func visit(
         _ path: String, progress: ProgressReport? = nil, onNotice: (String) -> Void = { _ in }, _ body: (Line) -> Bool
     ) throws(RecoveryError) {
-        let source = try Source(path, timeline: timeline, progress: progress)
+        let source = try Source(path, timeline: timeline, scope: .changes(from: nil, to: nil), progress: progress)
         source.notices.forEach(onNotice)
         var index = max(from ?? 1, 1) - 1
         var isFirst = true

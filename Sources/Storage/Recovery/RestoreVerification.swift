@@ -25,15 +25,15 @@ package struct RestoreVerification: Sendable {
     ///   - timeline: The timeline of an archive to test; nil tests all.
     ///   - scratchParent: The directory in which to restore; nil uses `TMPDIR`.
     /// - Throws: If the test could not be made. Defects of the input are `problems`.
-    package init(_ path: String, timeline: String? = nil, scratchParent: String? = nil, progress: ProgressReport? = nil)
+    package init(_ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, scratchParent: String? = nil, progress: ProgressReport? = nil)
         throws(RecoveryError)
     {
-        guard access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        guard remote != nil || access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
         let scratch = try mappingStorageErrors { () throws(StorageError) in
             try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         }
         defer { withExtendedLifetime(scratch) {} }
-        guard FileOperations.isDirectory(path) else {
+        guard remote != nil || FileOperations.isDirectory(path) else {
             do {
                 backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data").backup
             } catch .inaccessible(let text) {
@@ -47,27 +47,28 @@ package struct RestoreVerification: Sendable {
             throw .rejected(
                 "\(path) is a data directory; run etcliteutl check \(path), or etcliteutl verify \(path)/member/history")
         }
-        let archive = try Archive.require(path)
+        let archive = try Archive.require(path, source: ArchiveSource(remote: remote, scratchPrefix: scratch.path + "/files"))
         for directory in try timeline.map({ (id) throws(RecoveryError) in [try archive.open(timeline: id).path] })
             ?? archive.directories
         {
             var result = TimelineResult(path: directory, timeline: Archive.timeline(of: directory))
-            do throws(StorageError) { try test(&result, in: scratch.path, progress) } catch .diskFull(let text) {
+            do throws(StorageError) { try test(&result, from: archive.source, in: scratch.path, progress) } catch .diskFull(let text) {
                 throw .inaccessible("no space left on the device: \(text); choose another place with --scratch-dir")
             } catch { report(error) }
             timelines.append(result)
         }
     }
 
-    private mutating func test(_ result: inout TimelineResult, in scratch: String, _ progress: ProgressReport?)
+    private mutating func test(_ result: inout TimelineResult, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?)
         throws(StorageError)
     {
-        let history = try HistoryDirectory(archived: result.path)
+        let timeline = try ArchivedTimeline(result.path, source: source)
+        let history = try timeline.open(progress: progress)
         (result.timeline, result.gaps) = (history.timeline, history.gaps)
         (result.segments, result.bases) = (history.segments.count, history.bases.count)
         for file in history.unreadable { report(file.error) }
         problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }
-        notices += history.ignoredFileNotices
+        notices += timeline.ignoredFileNotices
         checkFiles(of: history, progress)
         var replay = HistoryReplay(history: history, progress: progress)
         replay.startsAtOldest = true
@@ -105,7 +106,7 @@ package struct RestoreVerification: Sendable {
         }
         for (number, base) in history.bases.enumerated() {
             progress?("checking the files", UInt64(history.segments.count + number), total)
-            do { _ = try BackupFile.verify(base.path) } catch { report(error) }
+            do { try base.verify() } catch { report(error) }
         }
     }
 

@@ -12,6 +12,13 @@ package final class StoreView {
         case directory, backup, archive
     }
 
+    /// The queries that the view must answer. Of an archive, only the files for those are read. Nil stands for either end.
+    package enum Scope: Sendable {
+        case everything
+        case keys(at: Moment?)
+        case changes(from: Moment?, to: Moment?)
+    }
+
     /// The numbers of changes that the entries after `start` and up to `end` made.
     package struct Activity: Equatable, Sendable {
         package let start: UInt64
@@ -30,7 +37,7 @@ package final class StoreView {
     /// A backup is verified in full first.
     ///
     /// - Parameter timeline: Selects one timeline of an archive that has several.
-    package init(_ path: String, timeline: String? = nil, progress: ProgressReport? = nil) throws(RecoveryError) {
+    package init(_ path: String, timeline: String? = nil, scope: Scope = .everything, progress: ProgressReport? = nil) throws(RecoveryError) {
         self.path = path
         let directory = DataDirectory(path: path)
         let archive = FileOperations.exists(directory.member) ? nil : Archive(path)
@@ -46,7 +53,7 @@ package final class StoreView {
         let files = try archive?.open(timeline: timeline)
         if files == nil, HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
         store = try mappingStorageErrors { () throws(StorageError) in
-            if let files { return try RecordedStore(archive: files) }
+            if let files { return try RecordedStore(archive: files.open(for: scope, progress: progress)) }
             try directory.requireSupportedFormat()
             let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
             return try RecordedStore(directory, reader: reader, progress: progress)

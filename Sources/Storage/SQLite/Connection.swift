@@ -15,9 +15,11 @@ package final class Connection {
 
     /// Opens `path` with the settings of `profile`. A writer creates a missing file; a reader throws.
     ///
-    /// - Parameter earlier: The contents for the `overlay` profile.
-    package init(_ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil) throws(SQLiteError) {
-        self.path = path
+    /// - Parameters:
+    ///   - earlier: The contents for the `overlay` profile.
+    ///   - original: The file that errors name, if `path` is a temporary copy.
+    package init(_ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil, copyOf original: String? = nil) throws(SQLiteError) {
+        self.path = original ?? path
         var flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI
         flags |= profile.opensReadOnly ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
         guard etclite_vfs_register() == SQLITE_OK else {

@@ -63,7 +63,7 @@ private final class SteppedMember {
     }
 
     func archived() throws -> HistoryDirectory {
-        try HistoryDirectory(archived: #require(Archive(archive)?.directories.first))
+        try ArchivedTimeline(#require(Archive(archive)?.directories.first)).open()
     }
 }
 

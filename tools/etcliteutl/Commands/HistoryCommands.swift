@@ -31,7 +31,7 @@ struct HistoryCommand: ParsableCommand {
     var limit: UInt = 0
 
     func run() throws {
-        try target.read(common) { view in
+        try target.read(.changes(from: since, to: until), common) { view in
             try view.requireHistory()
             let keys = selection(target.space { view.mentions(selection($0)) })
             let (space, source) = (keys.space, view.changes)
@@ -99,7 +99,7 @@ struct DiffCommand: ParsableCommand {
     private static let pageLimit = PageLimit(items: 20_000, bytes: 32 << 20)
 
     func run() throws {
-        try target.read(common) { view in
+        try target.read(.changes(from: from, to: to), common) { view in
             try view.requireHistory()
             let space = target.space { view.mentions($0.keys(below: prefix)) }
             let (start, end) = try ordered(view.index(since: from, in: space), view.index(at: to, in: space), "--from", "--to")
@@ -133,7 +133,7 @@ struct UsageCommand: ParsableCommand {
     var depth: UInt8 = 1
 
     func run() throws {
-        try target.read(common) { view in
+        try target.read(.keys(at: at), common) { view in
             let space = target.space { space in
                 let keys = space.keys(below: prefix)
                 return (try? view.hasKeys(keys, at: view.index(at: at, in: space))) ?? view.mentions(keys)

@@ -31,7 +31,7 @@ struct ListCommand: ParsableCommand {
     var long = false
 
     func run() throws {
-        try target.read(common) { view in
+        try target.read(.keys(at: at), common) { view in
             let listing = KeyListing(view, at: at)
             let (start, prefix) = (TreePath(clean: KeySpace.v2.key(path ?? "")), KeySpace.v3.key(path ?? ""))
             if target.isV3 { return try listKeys(listing, prefix, orHintAt: start) }
@@ -88,7 +88,7 @@ struct GetCommand: ParsableCommand {
     }
 
     func run() throws {
-        try target.read(common) { view in
+        try target.read(.keys(at: at), common) { view in
             guard let value = try read(KeyListing(view, at: at)) else { return }
             if raw { Output.write(value) } else { Output.print(value: value) }
         }

@@ -10,6 +10,7 @@ struct RestoreCommand: ParsableCommand {
         usage: """
             etcliteutl restore <source> --data-dir <dir> [<options>]
                    etcliteutl restore --archive <dir> [--to <when>] --data-dir <dir> [<options>]
+                   etcliteutl restore --restore-command <command> --list-command <command> --data-dir <dir> [<options>]
             """,
         discussion: """
             The source is an etclite backup, an etcd snapshot, or the data directory of a stopped etcd. From an etcd data \
@@ -34,6 +35,7 @@ struct RestoreCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Restore from this archive, or from one of its timeline directories.", valueName: "dir"))
     var archive: String?
 
+    @OptionGroup var remote: RemoteOptions
     @OptionGroup var until: TargetOptions
 
     @Option(help: ArgumentHelp("The timeline to restore, if the archive has several.", valueName: "id"))
@@ -83,8 +85,8 @@ struct RestoreCommand: ParsableCommand {
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
-        guard (file == nil) != (archive == nil) else { throw ValidationError("expected either a source or --archive") }
-        guard try archive != nil || until.moment() == nil && timeline == nil && !dryRun else {
+        guard [file, archive, remote.restoreCommand].count(where: { $0 != nil }) == 1 else { throw ValidationError("expected either a source or --archive or --restore-command") }
+        guard try file == nil || until.moment() == nil && timeline == nil && !dryRun else {
             throw ValidationError("--to, --timeline and --dry-run require --archive")
         }
         guard dataDir != nil || dryRun else { throw ValidationError("Missing expected argument '--data-dir <dir>'") }
@@ -113,7 +115,7 @@ struct RestoreCommand: ParsableCommand {
     }
 
     func run() throws {
-        if let archive { return try restore(archive: archive) }
+        if file == nil { return try restore(archive: archive ?? RemoteOptions.path) }
         guard let file, let dataDir else { return }
         let builder = try DirectoryBuilder(dataDir)
         let report = try StandardStreams.withInput(file, in: builder.scratch) { file in
@@ -133,19 +135,23 @@ struct RestoreCommand: ParsableCommand {
     private func restore(archive: String) throws {
         if let dataDir { try DirectoryBuilder.requireAvailable(dataDir) }
         let member = try member()
-        let plan = try ArchiveRestore(archive, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
+        let builder = dryRun ? nil : try dataDir.map { try DirectoryBuilder($0) }
+        let prefix = builder.map { $0.scratch + "/files" }
+        let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
+        let plan = try ArchiveRestore(archive, source: source, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
         if !common.json { Output.print(table: preview.table) }
+        try plan.openFiles(progress: common.progressReporter())
         for notice in plan.notices { Output.standardError("note: \(notice)") }
         if !member.otherMembers.isEmpty {
             Output.standardError(
                 "note: a relative time, or the end of an archive that grows, is another state in each run, and such members reject "
                     + "each other. Restore the other members with: \(preview.flagsForOtherMembers)")
         }
-        guard let dataDir, !dryRun else {
+        guard let builder else {
             return common.json ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")
         }
-        let report = try plan.run(as: member, into: dataDir, progress: common.progressReporter())
+        let report = try plan.run(as: member, with: builder, progress: common.progressReporter())
         for error in report.replay.skipped { Output.standardError("note: not used: \(error)") }
         let identity = report.identity
         if common.json {

@@ -14,7 +14,7 @@ struct VerifyCommand: ParsableCommand {
     @Argument(
         help: ArgumentHelp(
             "The archive, one of its timeline directories, a backup, or - for standard input.", valueName: "source"))
-    var source: String
+    var input: String?
 
     @Option(help: ArgumentHelp("Verify only this timeline of the archive.", valueName: "id"))
     var timeline: String?
@@ -22,11 +22,18 @@ struct VerifyCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Where to restore; it needs space for the keys. Defaults to TMPDIR or /tmp.", valueName: "dir"))
     var scratchDir: String?
 
+    @OptionGroup var remote: RemoteOptions
     @OptionGroup var common: CommonOptions
+
+    private var source: String { input ?? RemoteOptions.path }
+
+    func validate() throws {
+        guard (input == nil) == remote.isGiven else { throw ValidationError("expected either a source or --restore-command") }
+    }
 
     func run() throws {
         let result = try StandardStreams.withInput(source, in: scratchDir) { path in
-            try RestoreVerification(path, timeline: timeline, scratchParent: scratchDir, progress: common.progressReporter())
+            try RestoreVerification(path, remote: remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" }), timeline: timeline, scratchParent: scratchDir, progress: common.progressReporter())
         }
         if common.json { Output.print(json: VerifyJSON(result, source: source)) } else { print(result) }
         guard result.problems.isEmpty else { throw ExitCode(1) }
@@ -54,11 +61,12 @@ struct VerifyCommand: ParsableCommand {
         for notice in result.notices { Output.print("note: \(notice)") }
         for problem in result.problems { Output.print("problem: \(problem)") }
         guard !result.problems.isEmpty else { return Output.print("ok: no problem found") }
+        let flags = remote.isGiven ? "--restore-command ... --list-command ..." : "--archive \(source)"
         let remedy =
             result.timelines.isEmpty
             ? "use another copy of the backup, or make a new one with etcliteutl backup"
             : "replace damaged and missing files from another copy of the archive or a member's history directory. To see what can "
-                + "still be restored, run: etcliteutl restore --archive \(source) --dry-run"
+                + "still be restored, run: etcliteutl restore \(flags) --dry-run"
         Output.print("\(count(result.problems.count, "problem")) found; \(remedy)")
     }
 }

@@ -23,8 +23,8 @@ struct KeySource: ParsableArguments {
     }
 
     /// Opens the source for `body`, and reports on standard error what the result omits.
-    func read(_ common: CommonOptions, _ body: (StoreView) throws -> Void) throws {
-        let view = try StoreView(source, timeline: timeline, progress: common.progressReporter())
+    func read(_ scope: StoreView.Scope, _ common: CommonOptions, _ body: (StoreView) throws -> Void) throws {
+        let view = try StoreView(source, timeline: timeline, scope: scope, progress: common.progressReporter())
         let reported = view.notices
         for notice in reported { Output.standardError("note: \(notice)") }
         let progress = common.progressPrinter("searching")

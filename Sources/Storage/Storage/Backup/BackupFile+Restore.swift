@@ -114,13 +114,15 @@ extension BackupFile {
         }
     }
 
-    private static func reportingErrors<Value>(
+    static func reportingErrors<Value>(
         _ file: String, inPlaceOf copy: String, _ body: () throws(StorageError) -> Value
     ) throws(StorageError) -> Value {
         do { return try body() } catch .corrupted(let corruptFile, let location, let reason) {
             throw .corrupted(file: corruptFile == copy ? file : corruptFile, location: location, reason: reason)
         } catch .rejected(let text) {
             throw .rejected(text.hasPrefix(copy) ? file + text.dropFirst(copy.count) : text)
+        } catch .diskFull(let text) {
+            throw .diskFull(text.hasPrefix(copy + " ") ? file + text.dropFirst(copy.count) : text)
         }
     }
 }

@@ -10,6 +10,13 @@ package final class ScratchDirectory: Sendable {
 
     /// - Parameter prefix: The start of the path; nil chooses one in `TMPDIR`.
     package init(prefix: String? = nil) throws(StorageError) {
+        if let files = FileSystem.simulated {
+            var name = (prefix ?? "/sim/scratch/etclite") + ".scratch-"
+            name += "\((0...).first { [name] in files.stat(name + "\($0)") == nil } ?? 0)"
+            files.makeDirectory(name)
+            (path, descriptor) = (name, -1)
+            return
+        }
         let temporary = getenv("TMPDIR").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 } ?? "/tmp"
         let stem = (prefix ?? temporary + "/etclite") + ".scratch-"
         Self.removeAbandoned(startingWith: stem)
@@ -27,6 +34,7 @@ package final class ScratchDirectory: Sendable {
     }
 
     deinit {
+        if let files = FileSystem.simulated { for name in files.names(path) { _ = files.remove(path + "/" + name) } }
         try? FileOperations.removeTree(path)
         close(descriptor)
     }

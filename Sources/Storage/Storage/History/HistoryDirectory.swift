@@ -3,11 +3,11 @@ import History
 import Raft
 import SQLite
 
-/// The segments and base snapshots of one timeline of an archive, or of `member/history`, as listed at one moment.
+/// The segments and base snapshots of `member/history`, or of a part of an `ArchivedTimeline`, as listed at one moment.
 ///
 /// The directory is never modified, and a server may be writing to it. A file that cannot be read is listed as such, because others
 /// may cover for it. A file of another history is an error, because nothing tells which of the two is meant. Confined to one thread.
-package final class HistoryDirectory {
+package final class HistoryDirectory: HistoryExtent {
     package struct UnreadableFile: Sendable {
         package let file: HistoryFile
         package let error: StorageError
@@ -32,14 +32,11 @@ package final class HistoryDirectory {
     /// A base snapshot that no segment reaches forms an empty window.
     package let history: RecordedHistory
 
-    /// Opens a directory of an archive, whose files must all belong to one timeline. A member's history directory may be given too.
-    package convenience init(archived path: String) throws(StorageError) {
-        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
-        if [path, "./" + path].contains(owner.history) {
-            try self.init(of: owner, cluster: nil)
-            return
-        }
-        let listing = try Listing(path)
+    /// Joins files of an archive, which must all belong to one timeline.
+    convenience init(archived path: String, segments: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable: [UnreadableFile])
+        throws(StorageError)
+    {
+        let listing = Listing(path, segments: segments, bases: bases, unreadable: unreadable)
         let found = listing.timelines.map(\.timeline)
         if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned }) ?? found.first {
             try listing.requireAll(belongTo: "timeline \(expected)") {
@@ -74,18 +71,12 @@ package final class HistoryDirectory {
 
     package var windows: [RetainedWindow] { history.windows }
 
-    package var gaps: [Gap] { zip(windows, windows.dropFirst()).map { Gap(start: $0.end, end: $1.start) } }
-
-    /// The states that replay can build: in each window, those from its first base snapshot on.
     package var restorable: [RetainedWindow] {
         windows.compactMap { window in
             if window.start == StateMark.origin.position { return window }
             return bases.first { window.contains($0.mark.index) }.map { RetainedWindow(start: $0.mark.position, end: window.end) }
         }
     }
-
-    /// The unreadable files whose names show that the history continues after the last window.
-    package var unreadableAfterEnd: [UnreadableFile] { unreadable.filter { $0.end > windows.last?.end.index ?? 0 } }
 
     /// Puts the readable files into a new directory, durably. Closed files never change, so they are linked where that is possible.
     package func copy(to directory: String) throws(StorageError) {
@@ -109,28 +100,30 @@ private struct Listing {
     private(set) var bases: [BaseSnapshot] = []
     private(set) var unreadable: [HistoryDirectory.UnreadableFile] = []
 
-    init(_ location: String) throws(StorageError) {
-        self.path = location
-        let (path, prefix) = Archive.locate(location)
+    /// Lists a member's history.
+    init(_ path: String) throws(StorageError) {
+        var (bases, unreadable) = ([BaseSnapshot](), [HistoryDirectory.UnreadableFile]())
         let names = try FileOperations.list(path)
-        let present = Set(names)
         for name in names {
-            guard let file = HistoryFile(extendedName: name), file.prefix == prefix, !present.contains(file.name) else {
-                continue
-            }
+            guard let file = HistoryFile(extendedName: name), file.prefix == nil, !names.contains(file.name) else { continue }
             let error = StorageError.rejected("\(path)/\(name) cannot be read; decompress or decrypt it to \(file.name)")
             unreadable.append(.init(file: file, error: error))
         }
-        for file in HistoryFile.all(named: names, prefix: prefix) where file.isBase {
+        for file in HistoryFile.all(named: names) where file.isBase {
             do { bases.append(try BaseSnapshot(file, in: path)) } catch {
                 // Retention may have removed it meanwhile.
                 if !FileOperations.isAbsent(path + "/" + file.name) { unreadable.append(.init(file: file, error: error)) }
             }
         }
-        let listed = SegmentCatalog(directory: path, prefix: prefix).list()
+        let listed = SegmentCatalog(directory: path).list()
         if let failure = listed.failure { throw failure }
-        segments = listed.segments
-        for (file, error) in listed.unreadable {
+        unreadable += listed.unreadable.map { .init(file: $0.file, error: $0.error) }
+        self.init(path, segments: listed.segments, bases: bases, unreadable: unreadable)
+    }
+
+    init(_ path: String, segments found: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable failed: [HistoryDirectory.UnreadableFile]) {
+        (self.path, segments, self.bases) = (path, found, bases)
+        for (file, error) in failed.map({ ($0.file, $0.error) }) {
             guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {
                 unreadable.append(.init(file: file, error: error))
                 continue

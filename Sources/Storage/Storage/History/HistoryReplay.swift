@@ -40,7 +40,7 @@ package struct HistoryReplay {
         package let state: StateMetadata
         package let comparisons: Comparisons
         /// The errors of the files for which others were used.
-        package let skipped: [StorageError]
+        package var skipped: [StorageError]
 
         /// The number of entries applied.
         package var replayed: UInt64 { state.applied.index.value - start.index }
@@ -138,7 +138,7 @@ package struct HistoryReplay {
         case .empty: try FileOperations.createPrivateFile(path)
         case .base(let base):
             progress?("verifying \(base.path)", 0, nil)
-            _ = try BackupFile.unpack(base.path, to: path, cancellation)
+            _ = try base.read { (plain) throws(StorageError) in try BackupFile.unpack(plain, to: path, cancellation) }
         case .storedState: if let stored { try StateCopy.make(of: stored.directory, to: path) }
         }
         let store = try StateWriter.building(path, historyEvents: stored?.state.historyEvents)

@@ -18,6 +18,8 @@ package struct SegmentHeader: Equatable, Sendable {
     /// A lower bound of the times of the entries that have one.
     var minTime: Int64 = 0
     var hasClockSteps = true
+    /// After the last entry. If two segments differ in it, the time of day was stepped between them.
+    var ttlClockOffset: Int64 = 0
 }
 
 /// An applied log entry with its result.
@@ -55,11 +57,15 @@ package final class Segment {
     ///
     /// - Parameter isChecked: Whether it was opened before. The schema of a closed segment is then not compared again.
     /// - Returns: Nil for an open segment without entries.
-    package static func open(_ file: HistoryFile, in directory: String, isChecked: Bool = false) throws(StorageError) -> Segment?
+    package static func open(_ file: HistoryFile, in directory: String, source: ArchiveSource? = nil, isChecked: Bool = false)
+        throws(StorageError) -> Segment?
     {
-        let path = directory + "/" + file.name
-        try FileOperations.requireFile(path, followLinks: true)
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: file.isOpen ? .reader : .immutable) }
+        let connection = try (source ?? ArchiveSource()).read(file, in: directory) { (path) throws(StorageError) in
+            try FileOperations.requireFile(path, followLinks: true)
+            return try mapErrors { () throws(SQLiteError) in
+                try Connection(path, as: file.isOpen ? .reader : .immutable, copyOf: directory + "/" + file.name)
+            }
+        }
         return try Segment(connection, file, isChecked: isChecked && !file.isOpen)
     }
 
@@ -91,7 +97,7 @@ package final class Segment {
     private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(SQLiteError) -> SegmentHeader? {
         let row = try connection.prepare(
             """
-            SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps FROM segment,
+            SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps, ttl_clock_offset FROM segment,
                 (SELECT * FROM states ORDER BY "index" LIMIT 1) AS first,
                 (SELECT * FROM states ORDER BY "index" DESC LIMIT 1) AS last
             """)
@@ -110,7 +116,7 @@ package final class Segment {
         }
         return SegmentHeader(
             file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end, maxTime: row.integer(3),
-            minTime: row.integer(16), hasClockSteps: row.integer(17) != 0)
+            minTime: row.integer(16), hasClockSteps: row.integer(17) != 0, ttlClockOffset: row.integer(18))
     }
 
     private static func mark(_ row: Statement, _ first: Int32) -> StateMark? {

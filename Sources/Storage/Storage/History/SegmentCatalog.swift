@@ -7,6 +7,7 @@ package final class SegmentCatalog {
         package let header: SegmentHeader
         /// Keeps a temporary copy in existence.
         private let owner: ScratchDirectory?
+        private let source: ArchiveSource?
         /// A segment that has no file. Its item must stay on the thread that made it.
         private nonisolated(unsafe) var resident: Segment?
 
@@ -15,8 +16,8 @@ package final class SegmentCatalog {
             resident = segment
         }
 
-        package init(directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil) {
-            (self.directory, self.header, self.owner) = (directory, header, owner)
+        package init(directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil, source: ArchiveSource? = nil) {
+            (self.directory, self.header, self.owner, self.source) = (directory, header, owner, source)
         }
 
         package var path: String { directory + "/" + header.file.name }
@@ -25,7 +26,7 @@ package final class SegmentCatalog {
         package func open() throws(StorageError) -> Segment {
             if let resident { return resident }
             do {
-                if let segment = try Segment.open(header.file, in: directory, isChecked: true), isExtended(by: segment.header) {
+                if let segment = try Segment.open(header.file, in: directory, source: source, isChecked: source?.isRemote != true), isExtended(by: segment.header) {
                     return segment
                 }
             } catch {
@@ -52,10 +53,9 @@ package final class SegmentCatalog {
     }
 
     package let directory: String
-    private let prefix: Timeline?
     private var closed: [HistoryFile: SegmentHeader] = [:]
 
-    package init(directory: String, prefix: Timeline? = nil) { (self.directory, self.prefix) = (directory, prefix) }
+    package init(directory: String) { self.directory = directory }
 
     /// Safe while a server writes, closes and removes segments.
     package func list() -> Listing {
@@ -74,7 +74,7 @@ package final class SegmentCatalog {
     private func list(_ names: [String]) -> Listing {
         var listing = Listing()
         var stillClosed: [HistoryFile: SegmentHeader] = [:]
-        for file in HistoryFile.all(named: names, prefix: prefix) where !file.isBase {
+        for file in HistoryFile.all(named: names) where !file.isBase {
             do {
                 var header = closed[file]
                 if header == nil { header = try Segment.open(file, in: directory)?.header }

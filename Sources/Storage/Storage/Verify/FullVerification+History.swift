@@ -20,7 +20,7 @@ extension FullVerification {
         for item in history.segments where !isRunning || !item.header.file.isOpen {
             check(directory.history + "/" + item.header.file.name) { () throws(StorageError) in try item.open().verify() }
         }
-        for base in history.bases { check(base.path) { () throws(StorageError) in _ = try BackupFile.verify(base.path) } }
+        for base in history.bases { check(base.path) { () throws(StorageError) in try base.verify() } }
         for gap in history.gaps { notes.append("the history lacks the entries \(gap.start.index + 1) to \(gap.end.index)") }
     }
 }

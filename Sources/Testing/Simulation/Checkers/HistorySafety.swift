@@ -79,7 +79,7 @@ struct HistorySafety {
     ///
     /// - Parameter hosts: Each with the index of its state database.
     func checkArchive(_ path: String, hosts: [(history: Host, index: UInt64)], scratch: String) throws(Violation) {
-        let archive = try read { try HistoryDirectory(archived: path) }
+        let archive = try read { try ArchivedTimeline(path).open() }
         if let unreadable = archive.unreadable.first { throw Violation("history files", "\(unreadable.error)") }
         for segment in archive.segments { try check(read { try segment.open() }) }
         for base in archive.bases { try check(base.mark.hash, at: base.mark.index, in: base.path) }

@@ -180,8 +180,8 @@ extension StoredState {
 
 extension BaseSnapshot {
     fileprivate func openVerified() throws(StorageError) -> StateReader {
-        _ = try BackupFile.verify(path)
-        return try StateReader(path: path, as: .immutable)
+        try verify()
+        return try read { (path) throws(StorageError) in try StateReader(path: path, as: .immutable) }
     }
 }
 

@@ -1,10 +1,10 @@
 import Glibc
-import Storage
 import Synchronization
 
-/// Runs `--archive-command` with `/bin/sh`.
+/// Runs `--archive-command` or `--restore-command` with `/bin/sh`.
 package struct ArchiveCommand: Sendable {
     private let template: String
+    private let isInteractive: Bool
 
     /// A command is killed after this time, and one more second for each 256 KiB of the file.
     private static let minSeconds = Failpoint.limit("ETCLITE_ARCHIVE_COMMAND_SECONDS", otherwise: 120)
@@ -15,12 +15,14 @@ package struct ArchiveCommand: Sendable {
     private static let children = Mutex(())
 
     /// Reaps what commands have left running. In a container the server is process 1, and inherits those processes.
-    static func reapOrphans() {
+    package static func reapOrphans() {
         guard getpid() == 1 else { return }
         children.withLockIfAvailable { _ in while waitpid(-1, nil, WNOHANG) > 0 {} }
     }
 
-    package init(_ template: String) { self.template = template }
+    /// - Parameter isInteractive: Whether the command shares the caller's terminal, so that it can ask for a passphrase and be
+    ///   interrupted. It then has no time limit.
+    package init(_ template: String, isInteractive: Bool = false) { (self.template, self.isInteractive) = (template, isInteractive) }
 
     /// Replaces `%p`, `%f` and `%%` as PostgreSQL does. Any other `%` stays, so `date +%s` needs no escaping.
     ///
@@ -54,14 +56,14 @@ package struct ArchiveCommand: Sendable {
         // The writing end stays open here too, so that `poll` waits when the command has closed its output.
         defer { for end in ends { close(end) } }
         let pid = try spawn(text(path: Self.absolute(path), name: name), output: ends[1])
-        let deadline = WallClock.monotonic + Int64(seconds) * HistorySettings.second
+        let deadline = SuspendingClock.now + .seconds(seconds)
         var (status, output) = (Int32(0), [UInt8]())
         while true {
             let ended = waitpid(pid, &status, WNOHANG)
             guard ended >= 0 else { throw .failed("cannot wait for the command: \(FileOperations.errorText(errno))") }
             Self.read(ends[0], into: &output, milliseconds: ended == 0 ? 20 : 0)
             if ended != 0 { break }
-            guard cancellation.isCancelled || WallClock.monotonic > deadline else { continue }
+            guard !isInteractive, cancellation.isCancelled || SuspendingClock.now > deadline else { continue }
             kill(-pid, SIGKILL)
             waitpid(pid, &status, 0)
             throw .failed("the command did not end within \(seconds) s and was killed")
@@ -86,7 +88,7 @@ package struct ArchiveCommand: Sendable {
         return String(cString: directory) + "/" + path
     }
 
-    /// Starts a shell in a process group of its own, without the server's descriptors and signal settings.
+    /// Starts a shell without the caller's descriptors and signal settings. Its own process group lets a timeout kill its children.
     private func spawn(_ text: String, output: Int32) throws(StorageError) -> pid_t {
         var (actions, attributes) = (posix_spawn_file_actions_t(), posix_spawnattr_t())
         posix_spawn_file_actions_init(&actions)
@@ -106,7 +108,7 @@ package struct ArchiveCommand: Sendable {
         sigfillset(&all)
         posix_spawnattr_setsigmask(&attributes, &none)
         posix_spawnattr_setsigdefault(&attributes, &all)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP))
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (isInteractive ? 0 : POSIX_SPAWN_SETPGROUP)))
         let arguments = [strdup("/bin/sh"), strdup("-c"), strdup(text)]
         defer { for argument in arguments { free(argument) } }
         var pid: pid_t = 0

@@ -1,0 +1,140 @@
+import History
+import Raft
+import Recovery
+import Storage
+import TestSupport
+import Testing
+
+/// A compressed archive of 60 entries, one a second, with a segment for every two and a base snapshot for every ten.
+private final class CompressedArchive {
+    let scratch = TestDirectory()
+    let log: ModelLog
+    let path: String
+    var fetched: [String] = []
+
+    init(_ log: ModelLog = ModelLog()) throws {
+        self.log = log
+        path = try ArchivingMember(scratch("a"), log, segmentEnds: (1...30).map { 2 * $0 }, bases: [10, 20, 30, 40, 50])
+            .archive(to: scratch("archive"))
+        for name in names {
+            try Zstd.compress("\(path)/\(name)", to: "\(path)/\(name).zst")
+            try FileOperations.remove("\(path)/\(name)")
+        }
+    }
+
+    var names: [String] { FileOperations.names(in: path) }
+
+    func remote(adding extra: [String] = []) -> ArchiveSource {
+        ArchiveSource(
+            remote: .init(names: (names + extra).map { $0 + ".age" }) { (name, target) throws(StorageError) in
+                self.fetched.append(name)
+                try FileOperations.copy(self.path + "/" + name, to: target)
+            })
+    }
+
+    func replace(_ name: String, with plain: String) throws {
+        try FileOperations.remove(path + name + ".zst")
+        try Zstd.compress(plain, to: path + name + ".zst")
+    }
+
+    func expectRestore(_ plan: ArchiveRestore, gives index: Int) throws {
+        _ = try plan.run(as: Restore(name: nil, peerURLs: nil, token: "t"), into: scratch("new"))
+        #expect(try ModelLog.State(of: scratch("new"), bump: plan.bump) == log.states[index])
+        try FileOperations.removeTree(scratch("new"))
+    }
+
+    func pruning(seconds: Int64, now: Int = 60) throws -> ArchivePruning {
+        try ArchivePruning(ArchivedTimeline(path), retention: seconds * HistorySettings.second, now: ModelLog.time(now))
+    }
+}
+
+@Suite("Reading and pruning a compressed archive")
+struct ArchiveLifeCycleTests {
+    @Test func restoreFetchesOneBaseAndFewSegmentsOnce() throws {
+        let archive = try CompressedArchive()
+        for moment in [Moment.index(43), .time(ModelLog.time(43))] {
+            archive.fetched = []
+            try archive.expectRestore(ArchiveRestore("remote", source: archive.remote(), to: moment), gives: 43)
+            #expect(archive.fetched.count { $0.hasPrefix("base") } == 1 && archive.fetched.count <= 11, "\(archive.fetched)")
+            #expect(Set(archive.fetched).count == archive.fetched.count)
+        }
+    }
+
+    @Test func fileThatCannotBeFetchedIsNotTakenForTheEnd() throws {
+        let archive = try CompressedArchive()
+        for count: UInt64 in [1, 500] {
+            archive.fetched = []
+            let missing = (61..<61 + count).map { ArchivingMember.segment($0, $0).dropFirst() + ".zst" }.map { String($0) }
+            #expect(failure { try ArchiveRestore("remote", source: archive.remote(adding: missing)) }.contains("cannot fetch"))
+            #expect(archive.fetched.count < 20)
+        }
+    }
+
+    @Test func temporaryFilesAreBounded() throws {
+        let archive = try CompressedArchive()
+        let source = ArchiveSource(scratchPrefix: archive.scratch("a/tmp"), maxSegmentBytes: 0)
+        let history = try ArchivedTimeline(archive.path, source: source).open()
+        let name = try #require(FileOperations.names(in: archive.scratch("a")).first { $0.hasPrefix("tmp") })
+        #expect(FileOperations.names(in: archive.scratch("a/" + name)).count == 2)
+        #expect(try HistoryReplay(history: history).run(into: archive.scratch("state")).replayed == 10)
+    }
+
+    @Test(arguments: [[:], [41: -30], [13: 500_000, 45: -500_000], [27: 3600], [15: -200_000, 37: 200_001]] as [[Int: Int]])
+    func bisectionResolvesTimesLikeAFullScan(steps: [Int: Int]) throws {
+        let archive = try CompressedArchive(ModelLog(clockSteps: steps))
+        let timeline = try ArchivedTimeline(archive.path)
+        let whole = try timeline.open().history
+        for time in (-1...62).map(ModelLog.time) + archive.log.entries.map(\.payload.time) {
+            let part = try timeline.open(timeline.range(around: .time(time), in: .v3), withBases: false).history
+            #expect((try? part.index(at: .time(time), in: .v3)) == (try? whole.index(at: .time(time), in: .v3)), "\(time)")
+        }
+    }
+
+    @Test func pruningKeepsTheWindowBesideAnotherPrunerAndARestore() throws {
+        let archive = try CompressedArchive()
+        let running = try ArchiveRestore(archive.path, to: .index(45))
+        let (short, long) = (try archive.pruning(seconds: 15), try archive.pruning(seconds: 25))
+        #expect(short.kept?.index == 30 && long.kept?.index == 20 && archive.names.count == 35)
+        try short.removeFiles()
+        #expect(failure { try long.removeFiles() }.contains("another pruner") && archive.names.count == 18)
+        try archive.expectRestore(running, gives: 45)
+        try archive.expectRestore(ArchiveRestore(archive.path, to: .index(30)), gives: 30)
+        #expect(try RestoreVerification(archive.path).problems == [] && archive.pruning(seconds: 15).files == [])
+    }
+
+    @Test func interruptedPruningLeavesNoGapAndIsContinued() throws {
+        let archive = try CompressedArchive()
+        var files = try archive.pruning(seconds: 25).files
+        try #require(files.count == 11)
+        while !files.isEmpty {
+            try FileOperations.remove(archive.path + "/" + files.removeFirst().name)
+            #expect(try ArchivedTimeline(archive.path).outline().gaps == [] && archive.pruning(seconds: 25).files == files)
+        }
+    }
+
+    @Test func wrongClocksDoNotShortenTheWindow() throws {
+        let archive = try CompressedArchive(ModelLog(clockSteps: [55: 9_000_000]))
+        #expect(try archive.pruning(seconds: 15, now: 99_000_000).kept?.index == 30)
+        #expect(try archive.pruning(seconds: 15, now: 0).files == [])
+    }
+
+    @Test func damagedOrForeignBaseStopsPruning() throws {
+        let (archive, name) = (try CompressedArchive(), ArchivingMember.base(30))
+        let forked = try ArchivingMember(archive.scratch("b"), ModelLog(fork: 20)).directory.history + name
+        let damaged = archive.scratch("a/member/history") + name
+        try ArchivingMember.damage(table: "revisions", of: damaged)
+        for file in [forked, damaged] {
+            try archive.replace(name, with: file)
+            let text = failure { try archive.pruning(seconds: 15) }
+            #expect(text.contains("nothing was removed") && text.contains(archive.path + name + ".zst"), "\(text)")
+        }
+        try archive.expectRestore(ArchiveRestore(archive.path, to: .index(35)), gives: 35)
+    }
+
+    @Test func gapInTheWindowKeepsTheStatesBeforeIt() throws {
+        let archive = try CompressedArchive()
+        try FileOperations.remove(archive.path + ArchivingMember.segment(47, 48) + ".zst")
+        try archive.pruning(seconds: 15).removeFiles()
+        #expect(try ArchivedTimeline(archive.path).open().restorable.map { $0.start.index...$0.end.index } == [30...46, 50...60])
+    }
+}
