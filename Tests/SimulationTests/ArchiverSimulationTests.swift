@@ -4,6 +4,24 @@ import Testing
 
 @Suite("Simulated clusters: history and archive")
 struct ArchiverSimulationTests {
+    @Test func pruningBesideSeveralWritersBreaksNoRestoreWithinTheRetention() {
+        var missing: Set = ["archives pruned", "restores beside pruning", "archives replayed"]
+        for seed in UInt64(1)...(Soak.isEnabled ? 20 : 2) {
+            var settings = SimulationSettings()
+            settings.safetyPhase = 30_000_000
+            settings.thinkTime = 100_000...1_500_000
+            (settings.v3Watchers, settings.v2Watchers, settings.leaseHolders) = (0, 0, 1)
+            settings.faultPause = 2_000_000...6_000_000
+            settings.faults = [.kill, .crash, .clockJump]
+            settings.enableHistory(retention: seed % 2 == 1 ? 24_000_000 : 0, archiveInterval: 4_000_000)
+            settings.history?.archiveRetention = 5_000_000_000
+            let outcome = World.run(seed: seed, settings: settings)
+            #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
+            missing.subtract(outcome.counts.keys)
+        }
+        #expect(missing.isEmpty, "\(missing.sorted())")
+    }
+
     @Test("Under crashes, full disks and snapshots the archive holds what was applied, and can be replayed")
     func archiveSurvivesFaults() {
         var missing: Set = [

@@ -70,7 +70,7 @@ package struct LogListing: Sendable {
     package func visit(
         _ path: String, progress: ProgressReport? = nil, onNotice: (String) -> Void = { _ in }, _ body: (Line) -> Bool
     ) throws(RecoveryError) {
-        let source = try Source(path, timeline: timeline, scope: .changes(from: nil, to: nil), progress: progress)
+        let source = try Source(path, timeline: timeline, progress: progress)
         source.notices.forEach(onNotice)
         var index = max(from ?? 1, 1) - 1
         var isFirst = true
@@ -151,7 +151,7 @@ private struct Source {
         }
         // The history is opened after the log, so it has the entries that a server has compacted meanwhile.
         do throws(RecoveryError) {
-            let view = try StoreView(path, timeline: timeline, progress: progress)
+            let view = try StoreView(path, timeline: timeline, scope: .changes(from: nil, to: nil), progress: progress)
             let end = view.lastIndex
             (recorded, lastIndex) = (view.recorded, max(lastIndex, end))
             windows = (recorded?.windows ?? []).filter { $0.start.index < min($0.end.index, end) }

@@ -9,7 +9,7 @@ struct ArchiveCommandTests {
         return access(path, X_OK) == 0 ? path : Program.isInstalled(name) ? name : nil
     }
 
-    private static var hasS3: Bool { program("weed") != nil && program("rclone") != nil }
+    private static var hasS3: Bool { program("weed") != nil && program("rclone") != nil && program("age") != nil }
 
     private func flags(_ command: String) -> [String] { ["--archive-interval", "1s", "--archive-command", command] }
     private func metric(_ name: String) -> String { "etclite_archive_\(name){destination=\"command\"}" }
@@ -107,7 +107,7 @@ struct ArchiveCommandTests {
         #expect(try HistoryFiles.restore(testDir("remote"), into: testDir("restored")).files().files.count == 11)
     }
 
-    @Test("rclone ships the archive to an S3 server, and a download of the bucket restores", .enabled(if: hasS3))
+    @Test("An archive that age encrypts and rclone ships to S3 is pruned, verified and restored there", .enabled(if: hasS3, "weed, rclone or age is not installed"))
     func archiveIsShippedToS3() throws {
         let testDir = try TestDirectory()
         try FileManager.default.createDirectory(atPath: testDir("s3"), withIntermediateDirectories: true)
@@ -131,14 +131,38 @@ struct ArchiveCommandTests {
         let rclone = try #require(Self.program("rclone"))
         try #require(eventually(within: 90) { (try? Socket(connectingTo: port)) != nil }, "\(weed.text.suffix(2000))")
 
-        let server = try Server(testDir("data"), flags: flags("\(rclone) copyto %p s3:etclite/%f"), environment: environment)
-        for number in 0..<20 { try #require(try server.client().put("/\(number)", "1").isSuccess) }
-        try server.client().awaitArchived("command")
+        let (age, key) = (try #require(Self.program("age")), testDir("key"))
+        try #require(try Run(age + "-keygen", ["-o", key]).succeeded)
+        let ship = "\(age) -e -i \(key) -o \(testDir("out")) %p && \(rclone) copyto \(testDir("out")) s3:etclite/%f.age"
+        let server = try Server(testDir("data"), flags: flags(ship) + ["--history-retention", "2s"], environment: environment)
+        var count = 0
+        while server.log.ranges(of: "made a base snapshot").count < 4 {
+            count += 1
+            try #require(try count < 200 && server.client().put("/\(count)", "1").isSuccess)
+            try server.client().awaitArchived("command")
+        }
         server.kill()
         Files.remove(server.directory)
-        let download = try Run(rclone, ["copy", "s3:etclite", testDir("download")], environment: environment)
-        try #require(download.succeeded, "\(download.text)")
-        #expect(try HistoryFiles.restore(testDir("download"), into: testDir("restored")).files().files.count == 20)
+
+        func shell(_ script: String) throws -> String {
+            let variables = [
+                "LIST": "\(rclone) lsf s3:etclite",
+                "FETCH": "echo %f >> fetched; \(rclone) cat s3:etclite/%f.age | \(age) -d -i \(key) -o %p",
+            ]
+            let prelude = """
+                cd \(testDir.path); utl() { \(Program.offlineTool) "$@" --list-command "$LIST" --restore-command "$FETCH"; };
+                """
+            let run = try Run("/bin/sh", ["-ec", prelude + script], environment: environment.merging(variables) { $1 })
+            try #require(run.succeeded, "\(script): \(run.text)")
+            return run.text
+        }
+        let before = try shell("$LIST")
+        _ = try shell("utl prune --retention 1s --dry-run > old; sed 's/$/.age/' old | \(rclone) delete s3:etclite --files-from -")
+        #expect(try shell("$LIST").count < before.count)
+        #expect(try shell("utl verify").contains("ok: no problem found"))
+        #expect(try shell("rm fetched; utl restore --data-dir restored; grep -c base- fetched").contains(/\n[12]\n$/))
+        #expect(try shell("sort fetched | uniq -d") == "")
+        #expect(try Server(testDir("restored")).files().files.count == count)
         weed.kill()
     }
 }

@@ -97,7 +97,7 @@ final class ArchiveWorker: @unchecked Sendable {
             shared.base.withLock { if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation } }
         }
         shared.running.add(1, ordering: .relaxed)
-        let pool: BackgroundPool = work.kind == .base ? .copies : .member
+        let pool: BackgroundPool = work.kind == .archive ? .member : .copies
         pool.submit {
             WritePacer.run { work.run() }
             shared.workEnded.notifyAll { shared.running.subtract(1, ordering: .relaxed) }

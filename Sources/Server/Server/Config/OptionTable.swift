@@ -175,6 +175,9 @@ enum OptionTable {
             "archive-dir", .path, "", in: .history,
             "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."),
         Option(
+            "archive-retention", .duration, "0s", in: .history,
+            "How far back --archive-dir must be restorable, such as 720h; older files are removed. 0 keeps everything."),
+        Option(
             "archive-interval", .duration, "60s", in: .history, "Maximum time from a write until it is archived; at least 1s."),
         Option(
             "archive-command", .text, "", in: .history,

@@ -275,6 +275,7 @@ extension ServerConfiguration {
         if history.maxBytes == 0 { (history.retention, history.maxBytes) = (0, nil) }
         history.archiveDirectory = settings.isGiven("archive-dir") ? text("archive-dir") : nil
         history.archiveCommand = settings.isGiven("archive-command") ? text("archive-command") : nil
+        history.archiveRetention = GoLiteral.duration(text("archive-retention")) ?? 0
         history.archiveInterval = GoLiteral.duration(text("archive-interval")) ?? 0
         tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
         tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))

@@ -12,6 +12,8 @@ package struct HistorySettings: Equatable, Sendable {
     package var archiveDirectory: String?
     package var archiveCommand: String?
     package var archiveInterval = 60 * second
+    /// 0 keeps everything in `archiveDirectory`.
+    package var archiveRetention: Int64 = 0
 
     package init(retention: Int64 = 24 * 3600 * second) { self.retention = retention }
 

@@ -8,6 +8,7 @@ import V2Store
 struct HistorySafety {
     private struct Applied {
         let term: Term
+        let time: Int64
         let contents: UInt32
         let outcome: EntryOutcome
         let hash: StateHash
@@ -32,7 +33,7 @@ struct HistorySafety {
     mutating func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, hash: StateHash) {
         guard applied[entry.index.value] == nil else { return }
         applied[entry.index.value] = Applied(
-            term: entry.term, contents: entry.checksum(after: 0), outcome: EntryOutcome(outcome), hash: hash)
+            term: entry.term, time: entry.payload.time, contents: entry.checksum(after: 0), outcome: EntryOutcome(outcome), hash: hash)
     }
 
     private func read<Value>(_ body: () throws -> Value) throws(Violation) -> Value {
@@ -75,17 +76,60 @@ struct HistorySafety {
         }
     }
 
+    /// A restore that has chosen its files, but has yet to read them.
+    struct Restore {
+        fileprivate let files: HistoryDirectory
+        fileprivate let index: UInt64
+    }
+
+    /// The oldest state within the retention of an archive that ends at `end`; 0 without a retention.
+    private func oldestRetained(_ retention: Int64, end: UInt64) -> UInt64 {
+        var (elapsed, later) = (Int64(0), Int64(0))
+        for index in (0...end).reversed() where retention > 0 {
+            guard let time = applied[index]?.time, time != 0 else { continue }
+            (elapsed, later) = (elapsed + max(0, later - time), time)
+            if elapsed >= retention { return index }
+        }
+        return 0
+    }
+
+    /// Begins to restore the oldest state that pruning must keep; nil if the archive has none.
+    func beginRestore(from path: String, retention: Int64) throws(Violation) -> Restore? {
+        try read {
+            let timeline = try ArchivedTimeline(path, source: ArchiveSource(maxSegmentBytes: 0))
+            let outline = try timeline.outline()
+            let oldest = max(1, oldestRetained(retention, end: outline.windows.last?.end.index ?? 0))
+            guard let window = outline.restorable.first(where: { $0.end.index >= oldest }) else { return nil }
+            let index = max(oldest, window.start.index)
+            return Restore(files: try timeline.openFromBase(index...index), index: index)
+        }
+    }
+
+    func finish(_ restore: Restore) throws(Violation) {
+        let report: HistoryReplay.Report
+        let path = "/sim/replay/pruned.db"
+        defer { try? FileOperations.remove(path) }
+        do { report = try HistoryReplay(history: restore.files).run(upTo: restore.index, into: path) } catch {
+            throw Violation("restorable archive", "pruning broke a restore of index \(restore.index): \(error)")
+        }
+        if case .base(let base) = report.start, !FileOperations.exists(base.path) {
+            throw Violation("restorable archive", "pruning removed \(base.path), which index \(restore.index) needs")
+        }
+        try check(report.state.hash, at: restore.index, in: "a restore beside pruning")
+    }
+
     /// Checks the archive after `hosts` have archived everything, and replays it.
     ///
     /// - Parameter hosts: Each with the index of its state database.
-    func checkArchive(_ path: String, hosts: [(history: Host, index: UInt64)], scratch: String) throws(Violation) {
+    func checkArchive(_ path: String, hosts: [(history: Host, index: UInt64)], retention: Int64, scratch: String) throws(Violation) {
         let archive = try read { try ArchivedTimeline(path).open() }
         if let unreadable = archive.unreadable.first { throw Violation("history files", "\(unreadable.error)") }
         for segment in archive.segments { try check(read { try segment.open() }) }
         for base in archive.bases { try check(base.mark.hash, at: base.mark.index, in: base.path) }
-        for (host, index) in hosts {
+        let oldest = oldestRetained(retention, end: archive.windows.last?.end.index ?? 0)
+        for (host, index) in hosts where index >= oldest {
             let isComplete = host.gapEnds.isEmpty && !host.hasLostSegments
-            guard archive.restorable.contains(where: { $0.contains(index) && (!isComplete || $0.contains(0)) }) else {
+            guard archive.restorable.contains(where: { $0.contains(index) && (!isComplete || $0.contains(oldest)) }) else {
                 let windows = archive.restorable.map { "\($0.start.index)-\($0.end.index)" }
                 throw Violation("restorable archive", "a member is at index \(index), but the archive restores only \(windows)")
             }

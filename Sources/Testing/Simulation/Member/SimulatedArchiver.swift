@@ -107,8 +107,15 @@ final class SimulatedArchiver {
     private func runWork() throws(StorageError) {
         guard !pending.isEmpty else { return }
         let (work, disk) = (pending.remove(at: loop.random.below(pending.count)), world.disk)
+        let restore = work.kind == .prune ? beginRestore() : nil
+        defer {
+            if let restore {
+                world.count("restores beside pruning")
+                world.checks.check { () throws(Violation) in try world.checks.history.finish(restore) }
+            }
+        }
         let hasFaults = !world.isCalm && !world.settings.faults.isEmpty
-        if hasFaults, work.kind == .archive, loop.random.happens(10) {
+        if hasFaults, work.kind != .base, loop.random.happens(10) {
             disk.crash(Self.volume, afterCalls: loop.random.within(1...2), seed: loop.random.next())
         }
         disk.setFull(Self.volume, hasFaults && loop.random.happens(5))
@@ -117,6 +124,15 @@ final class SimulatedArchiver {
         disk.crash(Self.volume, afterCalls: 0, seed: 0)
         if hasFaults, loop.random.happens(10) { disk.crash(Self.volume, seed: loop.random.next()) }
         try endIfPowerWasLost()
+    }
+
+    private func beginRestore() -> HistorySafety.Restore? {
+        let path = "\(Self.volume)/\(Timeline(cluster: World.cluster, number: writer.progress.timeline))"
+        var restore: HistorySafety.Restore?
+        world.checks.check { () throws(Violation) in
+            restore = try world.checks.history.beginRestore(from: path, retention: world.settings.history?.archiveRetention ?? 0)
+        }
+        return restore
     }
 
     /// The archiver handles every error itself, but no process survives a power loss.
@@ -136,6 +152,8 @@ final class SimulatedArchiver {
             }
         case .baseMade: world.count("base snapshots")
         case .shippingFailed: world.count("archiving failures")
+        case .pruned: world.count("archives pruned")
+        case .pruningFailed: world.count("pruning failures")
         case .droppedUnarchived:
             world.count("segments dropped unarchived")
             host.history.hasLostSegments = true
@@ -171,7 +189,7 @@ extension World {
         }
         let path = "\(SimulatedArchiver.volume)/\(Timeline(cluster: World.cluster, number: number))"
         checks.check { () throws(Violation) in
-            try checks.history.checkArchive(path, hosts: archived, scratch: "/sim/replay/tree.db")
+            try checks.history.checkArchive(path, hosts: archived, retention: settings.history?.archiveRetention ?? 0, scratch: "/sim/replay/tree.db")
         }
         count("archives replayed")
     }

@@ -20,6 +20,7 @@ package final class Archiver {
     private var baseMaker: BaseMaker
     /// The directory comes first, because the command is run on the copy there.
     private var shippers: [Shipper] = []
+    private var pruner: Pruner?
     private var budget: HistoryBudget
     private var recentSpace = RecentSpace()
     private var forgetting: (index: UInt64, done: (StorageError?) -> Void)?
@@ -48,6 +49,7 @@ package final class Archiver {
         budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
         inventory = HistoryInventory(writer, cluster: writer.identity.cluster, logEnd: logEnd.value, report: host.report)
         let archive = settings.archiveDirectory.map { DataDirectory(path: $0).path }
+        pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
         baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
         shippers = [archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command)]
             .compactMap { $0 }.map { Shipper($0, settings, history: directory.history, identity: writer.identity, host: host) }
@@ -74,6 +76,7 @@ package final class Archiver {
                 shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: now)
             }
         }
+        if !isSuspended, !isStopping, let directory = shippers.first { pruner?.step(directory.progress, at: time) }
         updateStatus(progress, at: time)
     }
 
@@ -193,6 +196,7 @@ package final class Archiver {
         let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
         status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
+        if let pruner { status.destinations[0].failures += pruner.failures }
     }
 
     // MARK: Forgetting
@@ -220,6 +224,7 @@ package final class Archiver {
     /// Ends the open segment, and gives each destination another attempt. Call it after the last flush, then step until `isDrained`.
     package func beginShutdown() {
         isStopping = true
+        pruner?.cancel()
         baseMaker.cancel()
         writer.endSegment()
         for shipper in shippers { shipper.endBackoff() }

@@ -5,6 +5,8 @@ package enum ArchiverEvent: Sendable {
     case resumed(at: UInt64)
     case setAside(path: String, reason: String)
     case failed(StorageError)
+    case pruned(files: Int, before: UInt64)
+    case pruningFailed(StorageError)
     case baseMade(index: UInt64, bytes: Int)
     case baseFailed(StorageError, retrySeconds: Int64)
     case baseDoesNotFit(neededBytes: Int, allowedBytes: Int, isLimitedByDisk: Bool)
@@ -28,7 +30,7 @@ package enum ArchiverEvent: Sendable {
 
     package var isWarning: Bool {
         switch self {
-        case .segmentClosed, .resumed, .baseMade, .shippingRecovered: false
+        case .pruned, .segmentClosed, .resumed, .baseMade, .shippingRecovered: false
         default: true
         }
     }
@@ -50,6 +52,8 @@ package enum ArchiverEvent: Sendable {
         case .setAside(let path, let reason):
             "set \(path) aside: \(reason); it may hold writes that exist nowhere else, and stays until you remove it"
         case .failed(let error): "cannot maintain the history: \(error)"
+        case .pruned(let files, let index): "pruned \(files) files of the archive, before the verified base snapshot at index \(index)"
+        case .pruningFailed(let error): "--archive-retention failed, and tries again after the next base snapshot: \(error)"
         case .baseMade(let index, let bytes): "made a base snapshot of \(bytes >> 10) KiB at index \(index)"
         case .baseFailed(let error, let seconds): "cannot make a base snapshot: \(error); trying again in \(seconds) s"
         case .baseDoesNotFit(let needed, let allowed, let isLimitedByDisk):

@@ -36,7 +36,7 @@ package struct ArchiverTime: Sendable {
 /// Work that may take long or hang, and that therefore runs apart from the archiver's steps.
 package struct ArchiverWork: Sendable {
     package enum Kind: String, Sendable {
-        case base, archive
+        case base, archive, prune
     }
 
     package let kind: Kind

@@ -1,0 +1,53 @@
+import Foundation
+import Testing
+
+@Suite("Pruning an archive", .blocking)
+struct PruningTests {
+    static let failpoints = ["prune.removed"]
+
+    private let testDir: TestDirectory
+    private var archive: String { testDir("archive") }
+    private var timeline: HistoryFiles { HistoryFiles.timelines(in: archive).first ?? HistoryFiles(archive) }
+
+    init() throws { testDir = try TestDirectory() }
+
+    /// Runs a member that archives one key after the other, and returns their number.
+    private func write(_ flags: [String], until isDone: (Server) -> Bool) throws -> Int {
+        let server = try Server(testDir("data"), flags: ["--archive-dir", archive, "--archive-interval", "1s"] + flags)
+        var count = 0
+        while !isDone(server) {
+            count += 1
+            try #require(try count < 60 && server.client().put("/\(count)", "1").isSuccess, "\(server.log)")
+            try server.client().awaitArchived()
+        }
+        try server.stop()
+        return count
+    }
+
+    private func expectPrunedAndRestorable(keys: Int) throws {
+        #expect(!timeline.closed.contains { $0.hasPrefix("log-0000000000000001-") })
+        let verified = try Program.etcliteutl("verify", archive)
+        #expect(verified.succeeded, "\(verified.text)")
+        #expect(try HistoryFiles.restore(archive, into: testDir("restored")).files().files.count == keys)
+    }
+
+    @Test func memberMakesBasesForTheRetentionAndPrunes() throws {
+        try expectPrunedAndRestorable(keys: write(["--archive-retention", "2s"]) { $0.log.contains("pruned ") })
+    }
+
+    @Test func dryRunChangesNothingAndKilledPruneIsContinued() throws {
+        let keys = try write(["--history-retention", "2s"]) { _ in timeline.bases.count >= 5 }
+        let (arguments, before) = (["prune", archive, "--retention", "1s"], Files.names(timeline.path))
+        let dry = try Run(Program.offlineTool, arguments + ["--dry-run"])
+        #expect(dry.succeeded && Files.names(timeline.path) == before, "\(dry.text)")
+        for removed in 1...2 {
+            let killed = try Run(Program.offlineTool, arguments, environment: ["ETCLITE_FAILPOINT": "prune.removed"])
+            #expect(killed.termination == .signal(SIGKILL) && Files.names(timeline.path).count == before.count - removed)
+            #expect(try Program.etcliteutl("verify", archive).succeeded)
+        }
+        #expect(try Run(Program.offlineTool, arguments).succeeded)
+        #expect(Files.names(timeline.path) == before.filter { !dry.text.contains($0) })
+        try expectPrunedAndRestorable(keys: keys)
+        #expect(try Program.etcliteutl("prune", testDir("data/member/history"), "--retention", "1s").text.contains("only an archive"))
+    }
+}
