@@ -122,6 +122,10 @@ extension HistoryExtent {
         do throws(HistoryError) {
             if case .index(let index) = moment { try windows.require(after: index, upTo: index) }
             position = try history.position(at: history.index(at: moment, in: space))
+            // The file with the next entry has proved to be unusable.
+            if case .time = moment, position.index == history.windows.last?.end.index, position.index != windows.last?.end.index {
+                throw .notRetained(windows)
+            }
             if case .time(let time) = moment, position.index == windows.last?.end.index, unreadableAfterEnd.isEmpty {
                 try TimeSearch.require(time, isNear: position)
             }
