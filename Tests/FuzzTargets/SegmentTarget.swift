@@ -1,4 +1,5 @@
 import Codec
+import Foundation
 import History
 import MVCC
 import Raft
@@ -7,12 +8,22 @@ import V2Store
 
 extension FuzzTarget {
     /// Input: records, as for `backup`, that each change a valid log segment, which is then queried and replayed.
+    /// An input that begins with the first byte of a zstd frame is the compressed segment itself.
     static let segment = FuzzTarget(name: "segment") {
-        [[0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200]]
+        let compressed = try withScratchDirectory { path -> [UInt8] in
+            try validSegment.get().1.write(to: path + "/plain", editedBy: [])
+            try Zstd.compress(path + "/plain", to: path + "/frame")
+            return Array(try Data(contentsOf: URL(fileURLWithPath: path + "/frame")))
+        }
+        return [[0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200], compressed]
     } run: { input in
         try withScratchDirectory { path in
             let (name, original) = try validSegment.get()
-            try original.write(to: path + "/" + name, editedBy: input)
+            if input.first == 0x28 {
+                try Data(input).write(to: URL(fileURLWithPath: path + "/" + name + ".zst"))
+            } else {
+                try original.write(to: path + "/" + name, editedBy: input)
+            }
             guard let directory = try? ArchivedTimeline(path).open(), let window = directory.windows.first else {
                 return false
             }

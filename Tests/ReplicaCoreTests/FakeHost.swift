@@ -128,6 +128,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {}
     func remove(_ path: String) {}
     func checkState(onSound: @escaping () -> Void) {}
+    var archiveReports: [ArchiveReport] { [] }
+    func passToArchiver(_ report: StateReport, from member: MemberID) {}
     func suspendArchiving(_ isSuspended: Bool) {}
     func recordDivergence() {}
     func ensureBallastFile() {}

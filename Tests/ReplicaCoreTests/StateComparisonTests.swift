@@ -22,6 +22,15 @@ struct StateComparisonTests {
         return comparison
     }
 
+    @Test func receiptIsWithheldUntilAMajorityHasConfirmedItsLastEntry() {
+        var comparison = StateComparison(id: MemberID(1), isDiverged: false)
+        _ = comparison.receive(StateReport(status: .serving, digests: [Self.digest(8)]), from: MemberID(2), in: three, at: 0)
+        _ = comparison.compare([Self.digest(8), Self.digest(9)], in: three, at: 0)
+        let receipts = [8, 9].map { ArchiveReport.Receipt(timeline: 1, start: 4, end: $0) }
+        let report = comparison.report([], archives: [ArchiveReport(destination: 1, isAvailable: true, receipts: receipts)])
+        #expect(report.archives.map(\.receipts) == [[receipts[0]]])
+    }
+
     @Test(arguments: [UInt64(1), 4])
     func outvotedMemberNamesTheIndexRange(id: UInt64) {
         let common = [Self.digest(16), Self.digest(24), Self.digest(28)]
@@ -113,7 +122,8 @@ struct StateComparisonTests {
         var digest = Self.digest(9)
         (digest.compacted, digest.keysIndex, digest.leases, digest.access, digest.members) = (1, 2, 3, 4, 5)
         (digest.keys.high, digest.keys.low) = (6, 8)
-        let report = StateReport(status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77)
+        let archive = ArchiveReport(destination: .max, isAvailable: true, receipts: [.init(timeline: 3, start: 4, end: 8)])
+        let report = StateReport(status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77, archives: [archive])
         let message = PeerMessage.stateReport(from: MemberID(1), to: MemberID(2), report)
         var writer = ByteWriter()
         PeerMessageCodec.encode(message, into: &writer)

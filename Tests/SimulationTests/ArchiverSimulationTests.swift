@@ -26,7 +26,7 @@ struct ArchiverSimulationTests {
     func archiveSurvivesFaults() {
         var missing: Set = [
             "segments closed", "base snapshots", "archiving failures", "archive gaps", "flushes not recorded",
-            "snapshots installed", "power lost in a write", "archives replayed",
+            "snapshots installed", "power lost in a write", "archives replayed", "segments archived by a peer",
         ]
         for seed in UInt64(1)...8 where Soak.isEnabled || !missing.isEmpty {
             var settings = SimulationSettings()

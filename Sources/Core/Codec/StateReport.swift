@@ -57,8 +57,11 @@ package struct StateReport: Equatable, Sendable {
     package var isChecked: Bool
     /// Differs between the runs of the sender, which may have healed in between.
     package var incarnation: UInt64
+    /// One for each destination of the sender, so at most two.
+    package var archives: [ArchiveReport]
 
-    package init(status: StateStatus, digests: [StateDigest], isChecked: Bool = false, incarnation: UInt64 = 0) {
+    package init(status: StateStatus, digests: [StateDigest], isChecked: Bool = false, incarnation: UInt64 = 0, archives: [ArchiveReport] = []) {
+        self.archives = archives
         self.isChecked = isChecked
         self.incarnation = incarnation
         self.status = status
@@ -67,11 +70,11 @@ package struct StateReport: Equatable, Sendable {
 }
 
 /// A `StateReport` as bytes: the status, the number of digests and `isChecked` (a byte each), the incarnation, then ten words
-/// for each digest.
+/// for each digest, the number of archive reports (a byte), and those.
 enum StateReportCodec {
     private static let wordsPerDigest = 10
 
-    static func size(of report: StateReport) -> Int { 11 + 8 * wordsPerDigest * report.digests.count }
+    static func size(of report: StateReport) -> Int { report.archives.reduce(12) { $0 + $1.size } + 8 * wordsPerDigest * report.digests.count }
 
     /// - Precondition: the report has at most `StateReport.maxDigests` digests.
     static func encode(_ report: StateReport, into writer: inout ByteWriter) {
@@ -87,6 +90,8 @@ enum StateReportCodec {
             ]
             for word in words { writer.write(word) }
         }
+        writer.write(UInt8(report.archives.count))
+        for archive in report.archives { archive.encode(into: &writer) }
     }
 
     static func decode(from reader: inout ByteReader) -> StateReport? {
@@ -104,6 +109,9 @@ enum StateReportCodec {
             (digest.leases, digest.access, digest.members) = (words[7], words[8], words[9])
             digests.append(digest)
         }
-        return StateReport(status: status, digests: digests, isChecked: checked == 1, incarnation: incarnation)
+        guard let destinations = reader.readByte(), destinations <= 2 else { return nil }
+        let archives = (0..<destinations).compactMap { _ in ArchiveReport.decode(from: &reader) }
+        guard archives.count == Int(destinations) else { return nil }
+        return StateReport(status: status, digests: digests, isChecked: checked == 1, incarnation: incarnation, archives: archives)
     }
 }

@@ -40,7 +40,7 @@ package enum ReplicaEvent: Sendable {
     case transferLeadership(MemberID?)
     /// The state machine's recent digests, in ascending order. Delivered periodically; each event starts a round of the state
     /// comparison.
-    case digests([StateDigest])
+    case digests([StateDigest], archives: [ArchiveReport] = [])
     /// The state database has passed a check that began after the last `ReplicaEffects.checkState`.
     case stateSound
     /// The state of the local disk has changed. The initial state is `.free`.

@@ -102,7 +102,7 @@ package struct ReplicaMachine: Sendable {
         case .disk(let space):
             diskSpace = space
             updateEligibility(into: &effects)
-        case .digests(let digests): compare(digests, into: &effects)
+        case .digests(let digests, let archives): compare(digests, archives, into: &effects)
         case .stateSound: comparison.recordSoundState()
         case .transferLeadership(let member): step(.transferLeadership(to: member), into: &effects)
         case .stateDurable(let index, let isAtRest): policy.recordStateDurable(upTo: index, isIdle: isAtRest)
@@ -151,14 +151,14 @@ package struct ReplicaMachine: Sendable {
         step(.disk(comparison.isInMinority && diskSpace == .free ? .logOnly : diskSpace), into: &effects)
     }
 
-    private mutating func compare(_ digests: [StateDigest], into effects: inout ReplicaEffects) {
+    private mutating func compare(_ digests: [StateDigest], _ archives: [ArchiveReport], into effects: inout ReplicaEffects) {
         let configuration = core.configuration
         if let finding = comparison.compare(digests, in: configuration, at: now) {
             effects.findings.append(finding)
             updateEligibility(into: &effects)
         }
         if comparison.beginCheckIfDue(at: now) { effects.checkState = true }
-        let report = comparison.report(digests)
+        let report = comparison.report(digests, archives: archives)
         for peer in configuration.voters + configuration.learners where peer != core.id {
             effects.send.append(.stateReport(from: core.id, to: peer, report))
         }

@@ -39,7 +39,7 @@ struct ArchiveCommandTests {
         try server.stop()
 
         let names = try String(contentsOfFile: testDir("names"), encoding: .utf8).split(separator: "\n")
-        #expect(names.compactMap { $0.split(separator: ".", maxSplits: 1).last.map(String.init) } == history.closed)
+        #expect(names.compactMap { $0.split(separator: ".", maxSplits: 1).last.map(String.init) } == history.closed.map { $0 + ".zst" })
         let descriptors = try String(contentsOfFile: testDir("descriptors"), encoding: .utf8)
         #expect(!descriptors.contains("member") && !descriptors.contains("anon_inode"), "\(descriptors)")
         #expect(try HistoryFiles.restore(testDir("remote"), into: testDir("restored")).files().files.count == 3)

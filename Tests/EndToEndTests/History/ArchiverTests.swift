@@ -51,6 +51,64 @@ struct ArchiverTests {
         try ledger.expectNoViolations(on: HistoryFiles.restore(testDir("archive"), into: testDir("restored")))
     }
 
+    @Test(arguments: ["dir", "command"])
+    func oneMemberArchivesAndAnotherTakesOverWithoutAGap(destination: String) throws {
+        let testDir = try TestDirectory()
+        let archive = testDir("archive")
+        let command = "mkdir -p \(archive) && cp %p \(testDir("copy.$$")) && mv \(testDir("copy.$$")) \(archive)/%f"
+        let flags = ["--archive-interval", "1s", "--archive-\(destination)", destination == "dir" ? archive : command]
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags)
+        try cluster.start()
+        var count = 0
+        func segments() -> Set<String> {
+            Set((Files.names(archive) + HistoryFiles.timelines(in: archive).flatMap(\.closed)).filter { $0.contains("log-") })
+        }
+        /// Returns the files that one more write adds.
+        func write() throws -> Set<String> {
+            let before = segments()
+            count += 1
+            try #require(try cluster.leader().client().put("/\(count)", "1").isSuccess)
+            for member in cluster.running {
+                try #require(try member.client().request("GET", "/v2/keys/\(count)?quorum=true").isSuccess)
+                try member.client().awaitArchived(destination)
+            }
+            return segments().subtracting(before)
+        }
+        var added: Set<String> = []
+        for _ in 1...5 where added.count != 1 { added = try write() }
+        let name = try #require(added.count == 1 ? added.first : nil, "\(added)")
+        try #require(try cluster.members.first { name.hasSuffix("-\(try $0.id()).db.zst") }).kill()
+        for _ in 1...2 { #expect(try !write().isEmpty) }
+        for member in cluster.members { member.kill() }
+        try expectVerified(archive)
+        #expect(try HistoryFiles.restore(archive, into: testDir("restored")).files().files.count == count)
+    }
+
+    @Test func standbyOfRolledBackClusterDoesNotMixItsHistoryIn() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b"], in: testDir, flags: ["--archive-dir", testDir("archive")])
+        func run(writing value: String) throws {
+            try cluster.start()
+            for member in cluster.members { try #require(try member.client().put("/key", value).isSuccess) }
+        }
+        try run(writing: "first")
+        let standby = try cluster["b"].id()
+        for member in cluster.members { try member.stop() }
+        for member in cluster.members { try Files.copy(member.directory, to: member.directory + ".old") }
+        let files = try #require(HistoryFiles.timelines(in: testDir("archive")).first)
+        let early = files.closed
+        try run(writing: "archived")
+        for member in cluster.members {
+            try member.stop()
+            Files.remove(member.directory)
+            try Files.copy(member.directory + ".old", to: member.directory)
+        }
+        for name in files.closed where name.contains(standby) && !early.contains(name) { Files.remove(files.path + "/" + name) }
+        try run(writing: "another history")
+        for member in cluster.members { try member.stop() }
+        try cluster["b"].awaitLog("has a different history for the same indexes")
+    }
+
     @Test("After a kill at any step of the archiver, the archive gets every write", arguments: failpoints)
     func killAtFailpointLosesNothing(failpoint: String) throws {
         let testDir = try TestDirectory()

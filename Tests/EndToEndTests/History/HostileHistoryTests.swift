@@ -14,9 +14,9 @@ struct HostileHistoryTests {
         let testDir = try TestDirectory()
         let files = try archive(of: Server(testDir("data"), flags: ["--archive-dir", testDir("archive")]), in: testDir)
         let closed = try #require(files.closed.first)
-        let member = try #require(closed.split(separator: "-").last)
+        let member = try #require(closed.split(separator: "-").last).dropLast(".zst".count)
         let segment = files.path + "/log-0000000000000099-open1-\(member)"
-        try FileManager.default.copyItem(atPath: files.path + "/" + closed, toPath: segment)
+        try Files.write(Array(#require(files.contents(of: closed))), to: segment)
         let victim = testDir("victim")
         try Files.write(Array("precious".utf8), to: victim)
 
@@ -34,6 +34,19 @@ struct HostileHistoryTests {
         let run = try Program.etcliteutl("verify", testDir("archive"))
         #expect(run.termination == .exit(1) && run.text.contains("open1"), "\(run.text)")
         #expect(Files.exists(victim))
+    }
+
+    @Test func aTruncatedArchivedFileIsNamedByVerifyAndRestore() throws {
+        let testDir = try TestDirectory()
+        let files = try archive(of: Server(testDir("data"), flags: ["--archive-dir", testDir("archive")]), in: testDir)
+        let path = files.path + "/" + (try #require(files.closed.last))
+        try Files.truncate(path, to: Files.size(path) - 1)
+        for run in [
+            try Program.etcliteutl("verify", testDir("archive")),
+            try Program.etcliteutl("restore", "--archive", testDir("archive"), "--data-dir", testDir("new")),
+        ] {
+            #expect(!run.succeeded && run.text.contains("\(path) is damaged at its zstd frame: it is truncated"), "\(run.text)")
+        }
     }
 
     @Test func fileNamesAndValuesCannotControlTheTerminal() throws {

@@ -13,10 +13,20 @@ struct HistoryFiles {
     }
 
     private var names: [String] { Files.names(path) }
-    var closed: [String] { names.filter { $0.hasPrefix("log-") && $0.hasSuffix(".db") && !$0.contains("open") } }
+    var closed: [String] { names.filter { $0.hasPrefix("log-") && $0.contains(/\.db(\.zst)?$/) && !$0.contains("open") } }
     var open: [String] { names.filter { $0.contains("open") && $0.hasSuffix(".db") } }
-    var bases: [String] { names.filter { $0.hasPrefix("base-") && $0.hasSuffix(".db") } }
+    var bases: [String] { names.filter { $0.hasPrefix("base-") && $0.contains(/\.db(\.zst)?$/) } }
     var bytes: Int { names.reduce(0) { $0 + Files.size(path + "/" + $1) } }
+
+    /// Decompresses as an operator would.
+    func contents(of name: String) -> Data? {
+        guard name.hasSuffix(".zst") else { return FileManager.default.contents(atPath: path + "/" + name) }
+        let plain = NSTemporaryDirectory() + "/" + UUID().uuidString
+        defer { Files.remove(plain) }
+        let run = try? Run("zstd", ["-d", path + "/" + name, "-o", plain])
+        #expect(run?.succeeded == true, "\(run?.text ?? "zstd is not installed")")
+        return FileManager.default.contents(atPath: plain)
+    }
 
     /// Whether the bytes of any file contain the text.
     func contains(_ text: String) -> Bool {
@@ -24,7 +34,7 @@ struct HistoryFiles {
         while true {
             let listed = names
             let isFound = listed.contains {
-                FileManager.default.contents(atPath: path + "/" + $0)?.range(of: Data(text.utf8)) != nil
+                contents(of: $0)?.range(of: Data(text.utf8)) != nil
             }
             if isFound || listed == names { return isFound }
         }

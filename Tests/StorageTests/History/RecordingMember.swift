@@ -22,23 +22,25 @@ final class RecordingMember {
     /// The number of entries whose removal of a large v2 subtree was left to the flush.
     private(set) var deferredRemovals = 0
     private let temporary: TemporaryDirectory
+    private let identity: Identity
     private let faults: Faults
     private var random: SeededGenerator
     /// The state database that a power loss leaves.
     private var durable: DiskImage?
 
-    init(_ model: HistoryModel, seed: UInt64, _ faults: Faults = Faults()) throws {
+    init(_ model: HistoryModel, seed: UInt64, _ faults: Faults = Faults(), identity: Identity = Logs.identity) throws {
         let temporary = try TemporaryDirectory()
         let directory = DataDirectory(path: temporary.file("data"))
         try FileOperations.makeDirectories(directory.history)
         (self.model, self.faults, self.temporary, self.directory) = (model, faults, temporary, directory)
+        self.identity = identity
         random = SeededGenerator(seed: seed)
-        (fixture, writer) = try Self.open(directory)
+        (fixture, writer) = try Self.open(directory, identity)
     }
 
-    private static func open(_ directory: DataDirectory) throws -> (StateFixture, HistoryWriter) {
+    private static func open(_ directory: DataDirectory, _ identity: Identity) throws -> (StateFixture, HistoryWriter) {
         let fixture = try StateFixture(directory.stateDatabase, maxHashedSubtreeNodes: 2)
-        let writer = HistoryWriter(directory: directory.history, identity: Logs.identity)
+        let writer = HistoryWriter(directory: directory.history, identity: identity)
         fixture.stateMachine.isRecording = true
         fixture.store.history = writer
         return (fixture, writer)
@@ -69,7 +71,7 @@ final class RecordingMember {
         case 59..<62 where faults.hasCrashes:
             try fixture.store.close()
             durable = try DiskImage(of: directory.stateDatabase)
-            (fixture, writer) = try Self.open(directory)
+            (fixture, writer) = try Self.open(directory, identity)
         case 62..<64 where faults.hasCrashes:
             guard let durable else { return }
             try fixture.store.close()
@@ -77,7 +79,7 @@ final class RecordingMember {
             try FileOperations.remove(directory.stateDatabase + "-checkpoint")
             try durable.restore(to: directory.stateDatabase)
             self.durable = nil
-            (fixture, writer) = try Self.open(directory)
+            (fixture, writer) = try Self.open(directory, identity)
         case 64..<67 where faults.hasGaps:
             // Either the flush is refused outright, or it fails after some of its rows.
             writer.setLimits(HistoryWriter.Limits(flushBytes: random.pick([0, 1])))

@@ -32,7 +32,10 @@ package final class PeerDispatcher: ReplicaComponent {
 
     private func receive(_ message: PeerMessage) {
         switch message {
-        case .raft, .forwarded, .stateReport: raft.step(.received(message))
+        case .raft, .forwarded: raft.step(.received(message))
+        case .stateReport(let member, _, let report):
+            if raft.configuration.contains(member) { files.passToArchiver(report, from: member) }
+            raft.step(.received(message))
         case .forward(let from, let to, let term, let number, let payloads):
             let checked = forwarded.check(payloads, number: number, from: from, term: term)
             raft.step(.received(.forward(from: from, to: to, term: term, number: number, payloads: checked)))

@@ -31,7 +31,8 @@ package enum StateFinding: Equatable, Sendable {
 package struct StateComparison: Sendable {
     package private(set) var status: StateStatus
     /// A majority has matched this member's state at least once since startup.
-    package private(set) var wasConfirmed = false
+    package var wasConfirmed: Bool { confirmedIndex != nil }
+    private var confirmedIndex: Index?
 
     private struct Peer {
         let id: MemberID
@@ -109,7 +110,7 @@ package struct StateComparison: Sendable {
             return next == .diverged ? .diverged(difference) : .outvoted(difference)
         case .open where status == .outvoted && check != .passed: return nil
         case .open(let confirmed, let conflict):
-            if confirmed != nil { wasConfirmed = true }
+            confirmedIndex = confirmed ?? confirmedIndex
             // Under load there is always a newer difference from a diverged peer; only one that stays unsettled counts.
             if let old = unsettled, conflict == nil || old.index <= confirmed ?? 0 { unsettled = nil }
             if let conflict, unsettled == nil { unsettled = (conflict.index, now + Self.settleMilliseconds) }
@@ -138,8 +139,11 @@ package struct StateComparison: Sendable {
 
     package mutating func recordSoundState() { if check == .running { check = .passed } }
 
-    package func report(_ digests: [StateDigest]) -> StateReport {
-        StateReport(status: status, digests: digests, isChecked: check == .passed, incarnation: incarnation)
+    /// Peers skip the entries of a file whose receipt they get, so it is withheld until a majority has confirmed all of that file.
+    package func report(_ digests: [StateDigest], archives: [ArchiveReport] = []) -> StateReport {
+        var archives = archives
+        for offset in archives.indices { archives[offset].receipts.removeAll { $0.end > confirmedIndex?.value ?? 0 } }
+        return StateReport(status: status, digests: digests, isChecked: check == .passed, incarnation: incarnation, archives: archives)
     }
 
     /// A snapshot has replaced the state that the recorded digests describe.

@@ -220,7 +220,7 @@ package final class Replica: ReplicaComponent {
         case .commitDuration(let nanoseconds, isLog: false): metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
         case .installed(let snapshot): handleInstalled(snapshot)
         case .flushed: copies.handleStateFlushed()
-        case .digests(let digests): if !disk.isStopping { raft.step(.digests(digests)) }
+        case .digests(let digests): if !disk.isStopping { raft.step(.digests(digests, archives: files.archiveReports)) }
         }
     }
 

@@ -110,6 +110,8 @@ final class DirectoryFiles: ReplicaFiles {
         threads?.scrubber.requestCheck { loop.execute { bound.value() } }
     }
 
+    var archiveReports: [ArchiveReport] { archiveWorker?.mailbox.outgoing ?? [] }
+    func passToArchiver(_ report: StateReport, from member: MemberID) { archiveWorker?.mailbox.receive(report, from: member) }
     func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
     /// Reports the errors of a source's reads, and calls `onLastRead` on the loop.

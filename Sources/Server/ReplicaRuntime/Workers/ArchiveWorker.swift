@@ -151,6 +151,8 @@ final class ArchiveWorker: @unchecked Sendable {
         shared.inbox.submit(.forget(upTo: index, done: done))
     }
 
+    var mailbox: ArchiveMailbox { archiver.mailbox }
+
     /// Sets `Archiver.isSuspended`.
     func setSuspended(_ isSuspended: Bool) { shared.isSuspended.store(isSuspended, ordering: .relaxed) }
 

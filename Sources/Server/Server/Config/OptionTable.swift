@@ -181,7 +181,7 @@ enum OptionTable {
             "archive-interval", .duration, "60s", in: .history, "Maximum time from a write until it is archived; at least 1s."),
         Option(
             "archive-command", .text, "", in: .history,
-            "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive."
+            "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive. Of the members with the same command, one archives at a time."
         ),
     ]
 

@@ -20,6 +20,9 @@ package struct HistorySettings: Equatable, Sendable {
     package var isArchiving: Bool { archiveDirectory != nil || archiveCommand != nil }
     package var isRecording: Bool { retention > 0 || isArchiving }
 
+    /// The longest wait for another member to archive an entry: until its segment closes, and then for the copy and the receipt.
+    var maxPeerWait: Int64 { segmentSpan + max(archiveInterval / 10, 8 * Self.second) }
+
     /// The time after which a segment is closed.
     ///
     /// Retention removes whole segments, so an entry may outlive it by this span. For the archive, a write may wait 1.5 s for its

@@ -21,6 +21,7 @@ final class SimulatedArchiver {
     private var pending: [ArchiverWork] = []
     private var flushes = 0
 
+    var mailbox: ArchiveMailbox { archiver.mailbox }
     private var world: World { loop.world }
 
     init(_ settings: HistorySettings, _ stores: OpenedMember, on loop: SimulatedLoop) {
@@ -150,6 +151,7 @@ final class SimulatedArchiver {
             world.checks.check { () throws(Violation) in
                 try world.checks.history.closed(file, in: writer.directory, by: &host.history)
             }
+        case .archivedByPeer: world.count("segments archived by a peer")
         case .baseMade: world.count("base snapshots")
         case .shippingFailed: world.count("archiving failures")
         case .pruned: world.count("archives pruned")

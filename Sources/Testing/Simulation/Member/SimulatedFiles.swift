@@ -6,11 +6,12 @@ import Storage
 /// Makes, receives and removes the snapshots of one process. Backups are not simulated.
 final class SimulatedFiles: ReplicaFiles {
     private let loop: SimulatedLoop
+    private let mailbox: ArchiveMailbox?
     private var lastReceived = 0
     /// The manifests of received snapshots by path, until they are installed or removed.
     private var verified: [String: BackupManifest] = [:]
 
-    init(_ loop: SimulatedLoop) { self.loop = loop }
+    init(_ loop: SimulatedLoop, _ mailbox: ArchiveMailbox?) { (self.loop, self.mailbox) = (loop, mailbox) }
 
     var memberDirectory: String { loop.host.directory.member }
     var divergenceMarker: String { "diverged" }
@@ -19,6 +20,8 @@ final class SimulatedFiles: ReplicaFiles {
 
     func recordDivergence() { loop.host.isDiverged = true }
     func ensureBallastFile() {}
+    var archiveReports: [ArchiveReport] { mailbox?.outgoing ?? [] }
+    func passToArchiver(_ report: StateReport, from member: MemberID) { mailbox?.receive(report, from: member) }
     func suspendArchiving(_ isSuspended: Bool) {}
 
     func checkState(onSound: @escaping () -> Void) {

@@ -57,7 +57,7 @@ final class SimulatedMember {
         term = stores.log.hardState.term
         archiver = loop.world.settings.history.map { SimulatedArchiver($0, stores, on: loop) }
         archiver?.attach(stores.stateMachine, stores.stateWriter)
-        files = SimulatedFiles(loop)
+        files = SimulatedFiles(loop, archiver?.mailbox)
         links = SimulatedLinks(loop)
         logThread = SimulatedLogThread(loop, stores.termRuns, files)
         flushThread = SimulatedFlushThread(loop)

@@ -33,6 +33,8 @@ package final class Archiver {
     private var reportedInterruption: (at: Int64, isOpen: Bool)?
     /// While the member is under suspicion, it makes no base snapshot and archives nothing.
     package var isSuspended = false
+    /// For any thread.
+    package let mailbox = ArchiveMailbox()
     /// As of the last step.
     package private(set) var status = ArchiverStatus()
 
@@ -52,7 +54,7 @@ package final class Archiver {
         pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
         baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
         shippers = [archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command)]
-            .compactMap { $0 }.map { Shipper($0, settings, history: directory.history, identity: writer.identity, host: host) }
+            .compactMap { $0 }.map { Shipper($0, settings, directory: directory, identity: writer.identity, host: host) }
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
     }
 
@@ -69,11 +71,15 @@ package final class Archiver {
         let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
         applyRetention(progress, at: now, neededBytes: neededBytes)
+        let reports = mailbox.takeIncoming()
+        for shipper in shippers { shipper.updatePeers(reports, index: progress.state.index, at: now) }
+        let isAvailable = inventory.isComplete && !isSuspended && !isStopping && !progress.isInterrupted
+        mailbox.publish(shippers.map { $0.report(isAvailable: isAvailable && !shippers[0].isFailing) })
         if inventory.isComplete, !isSuspended {
             continueForgetting(at: now)
             if !isStopping, forgetting == nil { startBaseIfDue(progress, at: time) }
             for (offset, shipper) in shippers.enumerated() {
-                shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: now)
+                shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: time)
             }
         }
         if !isSuspended, !isStopping, let directory = shippers.first { pruner?.step(directory.progress, at: time) }
@@ -141,7 +147,8 @@ package final class Archiver {
     }
 
     private func shipping(at now: Int64) -> (HistoryItem) -> HistoryContents.Shipping {
-        let patience = max(settings.archiveInterval, 10 * HistorySettings.second)
+        let peerWait = shippers.contains(where: \.hasPeers) ? settings.maxPeerWait : 0
+        let patience = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
         return { [shippers] item in
             let waiting = shippers.filter { $0.progress.lacks(item) }
             return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
@@ -227,7 +234,7 @@ package final class Archiver {
         pruner?.cancel()
         baseMaker.cancel()
         writer.endSegment()
-        for shipper in shippers { shipper.endBackoff() }
+        for shipper in shippers { shipper.beginShutdown() }
     }
 
     /// Whether the last step has left no work running, so that each destination has everything or is failing.

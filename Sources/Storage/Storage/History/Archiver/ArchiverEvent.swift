@@ -1,6 +1,7 @@
 /// An event of the archiver. `destination` is the flag that names one.
 package enum ArchiverEvent: Sendable {
     case segmentClosed(HistoryFile)
+    case archivedByPeer(HistoryFile)
     case interrupted(at: UInt64, StorageError)
     case resumed(at: UInt64)
     case setAside(path: String, reason: String)
@@ -30,7 +31,7 @@ package enum ArchiverEvent: Sendable {
 
     package var isWarning: Bool {
         switch self {
-        case .pruned, .segmentClosed, .resumed, .baseMade, .shippingRecovered: false
+        case .pruned, .segmentClosed, .archivedByPeer, .resumed, .baseMade, .shippingRecovered: false
         default: true
         }
     }
@@ -38,7 +39,7 @@ package enum ArchiverEvent: Sendable {
     /// The line for the server's log; nil for a routine event.
     package var text: String? {
         switch self {
-        case .segmentClosed: nil
+        case .segmentClosed, .archivedByPeer: nil
         // The history's own limit counts as a full disk too, so the message does not blame the device.
         case .interrupted(let index, .diskFull(let reason)):
             "the history has a gap from index \(index) on: \(reason); writes are not affected, but cannot be reverted. "

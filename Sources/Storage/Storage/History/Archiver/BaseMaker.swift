@@ -136,7 +136,7 @@ struct BaseMaker {
         return nil
     }
 
-    /// In the archive directory there is nothing to remove, because archiving has renamed the file.
+    /// In the archive directory there is nothing to remove, because archiving has removed the file.
     mutating func discardStaged() {
         if staged != nil, isArchivePathLocal { try? FileOperations.remove(archivePath) }
         staged = nil

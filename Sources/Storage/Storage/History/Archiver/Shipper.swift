@@ -1,6 +1,9 @@
+import Codec
 import History
 
 /// Passes closed segments and base snapshots to one destination in order, and retries until each has arrived.
+///
+/// It skips what another member has delivered there; see `ArchivePeers`.
 final class Shipper {
     enum Destination: Equatable {
         case directory(String)
@@ -17,6 +20,12 @@ final class Shipper {
     private let identity: Identity
     private let host: ArchiverHost
     private let progressPath: String
+    private let transfer: String
+    private var peers = ArchivePeers()
+    /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
+    private var receipts: [ArchiveReport.Receipt] = []
+    private var tail: Delivery.Tail?
+    private var isStopping = false
     private(set) var progress = ArchiveProgress()
     private var running: [Running] = []
     private var backoff = Backoff(maxSeconds: 30)
@@ -31,20 +40,33 @@ final class Shipper {
 
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
-    init(_ destination: Destination, _ settings: HistorySettings, history: String, identity: Identity, host: ArchiverHost) {
+    init(_ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity, host: ArchiverHost) {
         (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
         status = ArchiverStatus.Destination(name: { if case .directory = destination { "dir" } else { "command" } }())
-        progressPath = "\(history)/archive-\(status.name).progress"
+        transfer = directory.transfer
+        progressPath = "\(directory.history)/archive-\(status.name).progress"
     }
 
     private var flag: String { "--archive-\(status.name)" }
 
-    private var progressKey: String {
+    private var text: String {
         switch destination {
-        case .directory(let text), .command(let text): "\(identity.cluster) \(identity.member) \(text)"
+        case .directory(let text), .command(let text): text
         }
     }
 
+    private var progressKey: String { "\(identity.cluster) \(identity.member) \(text)" }
+    private var destinationHash: UInt64 { UInt64(ArchiveProgress.checksum([], "\(flag) \(text)")) }
+
+    func report(isAvailable: Bool) -> ArchiveReport {
+        ArchiveReport(destination: destinationHash, isAvailable: isAvailable && !isFailing, receipts: receipts)
+    }
+
+    func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: Int64) {
+        peers.update(reports, destination: destinationHash, index: index, at: now)
+    }
+
+    var hasPeers: Bool { !peers.isEmpty }
     var isFailing: Bool { backoff.failures > 0 }
     var isRunning: Bool { !running.isEmpty }
 
@@ -98,11 +120,13 @@ final class Shipper {
             guard let result = delivery.job.result else { continue }
             running.removeAll { $0.job === delivery.job }
             switch result {
-            case .success(.delivered): record(delivery.item, at: time)
+            case .success(.archived(let substitutes, let tail)):
+                if let tail, !delivery.item.file.isBase { (self.tail, peers.separate) = (tail, tail.separate) }
+                record(delivery.item, substitutes: substitutes, at: time)
             case .success(.filesMissing(let path)):
                 status.failures += 1
                 host.report(.archiveEmptied(path: path))
-                progress = ArchiveProgress()
+                (progress, receipts, tail) = (ArchiveProgress(), [], nil)
                 store()
             case .failure where delivery.job.cancellation.isCancelled: break
             case .failure(let error):
@@ -120,7 +144,7 @@ final class Shipper {
         return unusable
     }
 
-    private func record(_ item: HistoryItem, at time: ArchiverTime) {
+    private func record(_ item: HistoryItem, substitutes: [HistoryFile], at time: ArchiverTime) {
         if isFailing { host.report(.shippingRecovered(destination: flag)) }
         backoff.reset()
         if !item.file.isBase {
@@ -130,7 +154,16 @@ final class Shipper {
             }
             isDropping = false
         }
-        progress.add(item, wallTime: time.wall)
+        if substitutes.isEmpty {
+            // The same command may lead to another place on each host. The base makes this one restorable even then.
+            if case .command = destination, progress.isStandby, !item.file.isBase { progress.requireNewBase() }
+            progress.add(item, wallTime: time.wall)
+            receipts = receipts.suffix(ArchiveReport.maxReceipts - 1)
+            receipts.append(ArchiveReport.Receipt(timeline: item.timeline, start: item.start, end: item.end))
+        } else {
+            progress.add(substitutes, for: item, wallTime: time.wall)
+            host.report(.archivedByPeer(item.file))
+        }
         store()
     }
 
@@ -143,32 +176,57 @@ final class Shipper {
         return base.start <= segment.start || segment.file.isOpen ? [base, segment] : [segment, base]
     }
 
+    /// A process delivers its first file itself, and so does one after a failure, so that a broken destination shows before it
+    /// is needed.
+    private func mayRelyOnPeers(for item: HistoryItem) -> Bool { !receipts.isEmpty && !isFailing && !peers.isDisputed(item) }
+
+    private func substitutes(for item: HistoryItem) -> [HistoryFile] {
+        guard !item.file.isBase, mayRelyOnPeers(for: item) else { return [] }
+        return peers.substitutes(for: item, after: progress.timeline == item.timeline ? progress.end : 0)
+    }
+
+    private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
+        mayRelyOnPeers(for: item) && !isStopping && time.monotonic - item.writtenAt < settings.maxPeerWait
+            && peers.hasArchiver(before: identity.member, at: time.monotonic)
+            && (!item.file.isBase || progress.canSkipBases(of: item.timeline, wallTime: time.wall))
+    }
+
     /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for a base
     /// snapshot, whose copy may take much longer than the archive interval.
     ///
     /// - Parameter previous: The destination that must have a file first.
-    func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at now: Int64) {
+    func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
+        let now = time.monotonic
         guard now >= backoff.notBefore else { return }
         for item in next(contents, staged: staged) {
             let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.progress.lacks(item) != true
+            let substitutes = substitutes(for: item)
+            if substitutes.isEmpty, item != staged, isLeftToPeer(item, at: time) {
+                if item.file.isBase, item.end <= progress.end {
+                    progress.skip(base: item)
+                    store()
+                }
+                continue
+            }
             let delivery = Delivery(
                 item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
-                archive: settings.archiveDirectory)
+                archive: settings.archiveDirectory, substitutes: substitutes)
             switch destination {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
                 // A command may move the files away.
                 let expected = settings.archiveCommand == nil && progress.timeline == item.timeline ? progress.end : nil
                 if !item.file.isBase { waitingSince = now }
-                let job = ArchiverJob(.archive, on: host) { [isNew] (cancellation) throws(StorageError) in
+                let newest = peers.files(of: item.timeline).compactMap(\.last)
+                let job = ArchiverJob(.archive, on: host) { [isNew, tail] (cancellation) throws(StorageError) in
                     try Delivery.prepare(archive, isNew: isNew)
-                    return try delivery.copy(into: archive, expecting: expected, cancellation)
+                    return try delivery.copy(into: archive, expecting: expected, tail: tail, peerFiles: newest, cancellation)
                 }
                 running.append(Running(item: item, job: job))
             case .command:
                 guard isReady, running.isEmpty else { return }
-                let job = ArchiverJob(.archive, on: host) { [command = host.runCommand] (cancellation) throws(StorageError) in
-                    try delivery.run(command, cancellation)
+                let job = ArchiverJob(.archive, on: host) { [command = host.runCommand, transfer] (cancellation) throws(StorageError) in
+                    try delivery.run(command, staging: transfer, cancellation)
                 }
                 running.append(Running(item: item, job: job))
             }
@@ -184,8 +242,11 @@ final class Shipper {
         host.report(.droppedUnarchived(destination: flag, first: max(item.start, progress.end) + 1))
     }
 
-    /// Allows another attempt at once.
-    func endBackoff() { backoff.reset() }
+    /// Allows another attempt at once, and ends the wait for other members, which may be stopping too.
+    func beginShutdown() {
+        isStopping = true
+        backoff.reset()
+    }
 
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
