@@ -22,6 +22,7 @@ CREATE TABLE state(
     skipped_until   INTEGER NOT NULL DEFAULT 0,  -- the first revision after the skipped ones
     forget_entry    INTEGER NOT NULL DEFAULT 0,  -- the log entry of the last "etclitectl forget"; 0 if none
     forget_up_to    INTEGER NOT NULL DEFAULT 0,  -- the last log entry that no member may keep
+    clock_steps     INTEGER NOT NULL DEFAULT 0,  -- the number of entries so far that stepped the time of day
     ttl_clock_offset INTEGER NOT NULL DEFAULT 0  -- the v2 TTL clock minus the time of day, in nanoseconds
 ) STRICT;
 

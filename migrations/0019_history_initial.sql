@@ -8,7 +8,7 @@ CREATE TABLE segment(
     max_time   INTEGER NOT NULL,  -- of all entries; their times are not monotonic
     min_time   INTEGER NOT NULL,  -- of the entries that have a time
     clock_steps INTEGER NOT NULL, -- the number of entries that step the time of day
-    ttl_clock_offset INTEGER NOT NULL  -- as in tree.db, after the last entry; each step changes it
+    total_clock_steps INTEGER NOT NULL  -- as state.clock_steps in tree.db, after the last entry
 ) STRICT;
 
 -- The state before the first entry, and after each flush. Replay must reproduce these rows.

@@ -23,6 +23,10 @@ package struct HistorySettings: Equatable, Sendable {
     /// The longest wait for another member to archive an entry: until its segment closes, and then for the copy and the receipt.
     var maxPeerWait: Int64 { segmentSpan + max(archiveInterval / 10, 8 * Self.second) }
 
+    /// The longest time between two base snapshots in the archive while there are writes. It bounds the log that a restore has to
+    /// replay, and pruning can remove only what precedes a base.
+    var archiveBaseInterval: Int64 { min(24 * 3600 * Self.second, archiveRetention > 0 ? archiveRetention / 4 : .max) }
+
     /// The time after which a segment is closed.
     ///
     /// Retention removes whole segments, so an entry may outlive it by this span. For the archive, a write may wait 1.5 s for its

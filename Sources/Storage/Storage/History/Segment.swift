@@ -19,7 +19,7 @@ package struct SegmentHeader: Equatable, Sendable {
     var minTime: Int64 = 0
     var hasClockSteps = true
     /// After the last entry. If two segments differ in it, the time of day was stepped between them.
-    var ttlClockOffset: Int64 = 0
+    var totalClockSteps: Int64 = 0
 }
 
 /// An applied log entry with its result.
@@ -97,7 +97,7 @@ package final class Segment {
     private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(SQLiteError) -> SegmentHeader? {
         let row = try connection.prepare(
             """
-            SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps, ttl_clock_offset FROM segment,
+            SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps, total_clock_steps FROM segment,
                 (SELECT * FROM states ORDER BY "index" LIMIT 1) AS first,
                 (SELECT * FROM states ORDER BY "index" DESC LIMIT 1) AS last
             """)
@@ -116,7 +116,7 @@ package final class Segment {
         }
         return SegmentHeader(
             file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end, maxTime: row.integer(3),
-            minTime: row.integer(16), hasClockSteps: row.integer(17) != 0, ttlClockOffset: row.integer(18))
+            minTime: row.integer(16), hasClockSteps: row.integer(17) != 0, totalClockSteps: row.integer(18))
     }
 
     private static func mark(_ row: Statement, _ first: Int32) -> StateMark? {

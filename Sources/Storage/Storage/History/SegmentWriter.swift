@@ -76,7 +76,7 @@ final class SegmentWriter {
             INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?, ?, ?, ?)
             ON CONFLICT(only) DO UPDATE SET timeline = excluded.timeline, max_time = max(max_time, excluded.max_time),
                 min_time = min(min_time, excluded.min_time), clock_steps = clock_steps + excluded.clock_steps,
-                ttl_clock_offset = excluded.ttl_clock_offset
+                total_clock_steps = excluded.total_clock_steps
             """)
     }
 
@@ -109,7 +109,7 @@ final class SegmentWriter {
             try updateHeader.bind(2, times.latest)
             try updateHeader.bind(3, times.earliest)
             try updateHeader.bind(4, times.steps)
-            try updateHeader.bind(5, buffer.state.ttlClockOffset)
+            try updateHeader.bind(5, buffer.state.clockSteps)
             try updateHeader.run()
             Failpoint.hit("history.before-commit")
             try connection.execute("COMMIT")

@@ -42,6 +42,7 @@ package final class StateMachine {
     private var mvccStore: MVCCStore<BufferedMVCCTable>
     private(set) var time: Int64
     private(set) var ttlClockOffset: Int64
+    private var clockSteps: Int64
     private var forgetting: Forgetting
     private var sampler = DigestSampler()
     private let reader: StateReader
@@ -72,7 +73,7 @@ package final class StateMachine {
         applied = state.applied
         frozenUpTo = state.applied
         flushed = state.applied
-        (time, ttlClockOffset, forgetting) = (state.time, state.ttlClockOffset, state.forgetting)
+        (time, ttlClockOffset, clockSteps, forgetting) = (state.time, state.ttlClockOffset, state.clockSteps, state.forgetting)
         clusterVersion = state.clusterVersion
         timeline = try reader.timeline()
         members = try reader.members()
@@ -88,7 +89,7 @@ package final class StateMachine {
         var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
         state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
         state.revisions.skipped = mvccStore.skipped
-        (state.ttlClockOffset, state.forgetting) = (ttlClockOffset, forgetting)
+        (state.ttlClockOffset, state.clockSteps, state.forgetting) = (ttlClockOffset, clockSteps, forgetting)
         return state
     }
 
@@ -145,7 +146,7 @@ package final class StateMachine {
         guard let step = ClockCodec.decode(entry.payload) else {
             throw .rejected("log index \(entry.index) is a clock entry in a format that this version does not support")
         }
-        ttlClockOffset = step.ttlClockOffset
+        (ttlClockOffset, clockSteps) = (step.ttlClockOffset, clockSteps &+ 1)
         return .nothing
     }
 

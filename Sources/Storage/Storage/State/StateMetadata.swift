@@ -8,6 +8,8 @@ package struct StateMetadata: Equatable, Sendable {
     package var time: Int64
     /// The TTL clock minus the time of day, as of the last applied step.
     package var ttlClockOffset: Int64 = 0
+    /// The number of steps so far, by which a search of an archive finds them.
+    package var clockSteps: Int64 = 0
     /// The v2 index.
     package var keysIndex: UInt64
     package var hash: StateHash

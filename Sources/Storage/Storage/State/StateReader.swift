@@ -309,7 +309,7 @@ package final class StateReader {
                 """
                 SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
                     ends.*, revision, compacted, change, skipped_from, skipped_until, ttl_clock_offset,
-                    forget_entry, forget_up_to
+                    forget_entry, forget_up_to, clock_steps
                 FROM state, (\(StateReader.eventRangeSQL)) AS ends
                 """)
         }
@@ -326,7 +326,7 @@ package final class StateReader {
             time: row.integer(2), keysIndex: UInt64(row.integer(3)), hash: hash, clusterVersion: row.text(5))
         state.revisions = MVCCCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
         state.revisions.skipped = row.integer(12)..<row.integer(13)
-        state.ttlClockOffset = row.integer(14)
+        (state.ttlClockOffset, state.clockSteps) = (row.integer(14), row.integer(17))
         state.forgetting = Forgetting(entry: UInt64(clamping: row.integer(15)), upTo: UInt64(clamping: row.integer(16)))
         return try body(state, row)
     }

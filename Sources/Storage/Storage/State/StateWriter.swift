@@ -128,7 +128,7 @@ package final class StateWriter {
             UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
                 cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
                 timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?, ttl_clock_offset = ?,
-                forget_entry = ?, forget_up_to = ?
+                forget_entry = ?, forget_up_to = ?, clock_steps = ?
             """)
         let reader = try StateReader(connection)
         stored = reader
@@ -421,6 +421,7 @@ package final class StateWriter {
         try saveState.bind(15, state.ttlClockOffset)
         try saveState.bind(16, Int64(clamping: state.forgetting.entry))
         try saveState.bind(17, Int64(clamping: state.forgetting.upTo))
+        try saveState.bind(18, state.clockSteps)
         try saveState.run()
     }
 }

@@ -17,8 +17,8 @@ extension ArchivedTimeline {
             }
             return (files.last { !$0.isBase }?.end ?? 0)...UInt64.max
         case .time(let time):
-            // The time of day is monotonic between two steps, and each step changes the offset.
-            let found = try boundaries { [$0.maxTime > time ? 1 : 0, $0.ttlClockOffset] }
+            // The time of day is monotonic only between two steps.
+            let found = try boundaries { [$0.maxTime > time ? 1 : 0, $0.totalClockSteps] }
             guard let crossing = found.firstIndex(where: { $0.segment.maxTime > time }) else {
                 return (files.last { !$0.isBase }?.end ?? 0)...UInt64.max
             }

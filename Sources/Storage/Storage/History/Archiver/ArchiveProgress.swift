@@ -18,9 +18,6 @@ struct ArchiveProgress: Equatable {
     /// The newest local base snapshot that the destination does not need.
     private var skippedBase: UInt64 = 0
 
-    /// Bounds the log that a restore has to replay, if the member keeps no base snapshots of its own.
-    private static let baseInterval = 24 * 3600 * HistorySettings.second
-
     init() {}
 
     func lacks(_ item: HistoryItem) -> Bool { item.end > (item.file.isBase ? max(base, skippedBase) : end) }
@@ -51,21 +48,21 @@ struct ArchiveProgress: Equatable {
     mutating func requireNewBase() { start = end + 1 }
 
     /// Whether the base snapshots of other members are enough.
-    func canSkipBases(of timeline: UInt32, wallTime: Int64) -> Bool {
-        isStandby && isRestorable && timeline == self.timeline && !isBaseOld(wallTime: wallTime)
+    func canSkipBases(of timeline: UInt32, wallTime: Int64, interval: Int64) -> Bool {
+        isStandby && isRestorable && timeline == self.timeline && !isBaseOld(wallTime: wallTime, interval: interval)
     }
 
     mutating func skip(base item: HistoryItem) { skippedBase = item.end }
 
     /// A standby leaves the archiving member time to be first.
-    private func isBaseOld(wallTime: Int64) -> Bool {
-        baseTime > 0 && abs(max(0, wallTime) - baseTime) >= Self.baseInterval + (isStandby ? Self.baseInterval / 24 : 0)
+    private func isBaseOld(wallTime: Int64, interval: Int64) -> Bool {
+        baseTime > 0 && abs(max(0, wallTime) - baseTime) >= interval + (isStandby ? interval / 24 : 0)
     }
 
     /// Whether the present state could not be restored, or only slowly, once the destination has received all local files.
     ///
     /// - Parameter staged: A base snapshot that waits to be archived and is not part of `contents`.
-    func needsBase(_ contents: HistoryContents, staged: HistoryItem?, wallTime: Int64) -> Bool {
+    func needsBase(_ contents: HistoryContents, staged: HistoryItem?, wallTime: Int64, interval: Int64 = HistorySettings().archiveBaseInterval) -> Bool {
         // A base snapshot that is no newer than the last one would not be archived.
         guard contents.timeline != Timeline.unassigned, contents.state.index > max(base, skippedBase) else { return false }
         var first = contents.window(of: contents.timeline).start.index
@@ -77,7 +74,7 @@ struct ArchiveProgress: Equatable {
             return false
         }
         guard first == 0 || baseTimeline == contents.timeline && base >= first else { return true }
-        return isBaseOld(wallTime: wallTime)
+        return isBaseOld(wallTime: wallTime, interval: interval)
     }
 
     // MARK: Storing

@@ -1,4 +1,5 @@
 /// Applies `--archive-retention` to the member's timeline in `--archive-dir`, at the start and after each new base snapshot there.
+/// A standby leaves that to the member that archives.
 struct Pruner {
     private let archive: String
     private let retention: Int64
@@ -31,7 +32,7 @@ struct Pruner {
             failures += 1
             host.report(.pruningFailed(error))
         }
-        guard choosing == nil, removing == nil, progress.base > 0, progress.base != base else { return }
+        guard choosing == nil, removing == nil, !progress.isStandby, progress.base > 0, progress.base != base else { return }
         base = progress.base
         let path = "\(archive)/\(Timeline(cluster: identity.cluster, number: progress.baseTimeline))"
         // On the archive's volume, so that the test restore cannot fill the member's.

@@ -188,7 +188,7 @@ final class Shipper {
     private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
         mayRelyOnPeers(for: item) && !isStopping && time.monotonic - item.writtenAt < settings.maxPeerWait
             && peers.hasArchiver(before: identity.member, at: time.monotonic)
-            && (!item.file.isBase || progress.canSkipBases(of: item.timeline, wallTime: time.wall))
+            && (!item.file.isBase || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
     }
 
     /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for a base
