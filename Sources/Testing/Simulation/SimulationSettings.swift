@@ -40,7 +40,7 @@ package struct SimulationSettings: Sendable {
     /// A small value for `ReplicaSettings.maxForwardsPerIncarnation`, so that a run reaches it. Nil keeps the default.
     package var maxForwardsPerIncarnation: UInt64?
     /// Nil turns the history and the archive off. See `enableHistory`.
-    var history: HistorySettings?
+    package var history: HistorySettings?
     /// The time between two faults.
     package var faultPause: ClosedRange<UInt64> = 500_000...20_000_000
     package var faults: [FaultKind] = []

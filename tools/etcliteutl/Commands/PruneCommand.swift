@@ -25,7 +25,7 @@ struct PruneCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Prune only this timeline.", valueName: "id"))
     var timeline: String?
 
-    @Flag(help: "Verify and print, but remove nothing.")
+    @ArgumentParser.Flag(help: "Verify and print, but remove nothing.")
     var dryRun = false
 
     @Option(help: ArgumentHelp("Where to restore the base snapshot. Defaults to TMPDIR or /tmp.", valueName: "dir"))
