@@ -73,7 +73,8 @@ struct ModelLog {
                 _ = tree.skipIndex()
             } else if let step = clockSteps[index] {
                 let second = HistorySettings.second
-                payload = ClockCodec.encode(step: Int64(step) * second, ttlClockOffset: Int64(-shift) * second, time: time, request: UInt64(index))
+                payload = ClockCodec.encode(
+                    step: Int64(step) * second, ttlClockOffset: Int64(-shift) * second, time: time, request: UInt64(index))
             } else if index % 17 == 0 {
                 (payload, term) = (.empty, term + 1)
             } else if index % 25 == 0 || random.chance(55) {

@@ -123,7 +123,8 @@ struct StateComparisonTests {
         (digest.compacted, digest.keysIndex, digest.leases, digest.access, digest.members) = (1, 2, 3, 4, 5)
         (digest.keys.high, digest.keys.low) = (6, 8)
         let archive = ArchiveReport(destination: .max, isAvailable: true, receipts: [.init(timeline: 3, start: 4, end: 8)])
-        let report = StateReport(status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77, archives: [archive])
+        let report = StateReport(
+            status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77, archives: [archive])
         let message = PeerMessage.stateReport(from: MemberID(1), to: MemberID(2), report)
         var writer = ByteWriter()
         PeerMessageCodec.encode(message, into: &writer)

@@ -88,7 +88,10 @@ struct StartupChecksTests {
                 "--listen-client-urls and --listen-client-http-urls both have http://127.0.0.1:2379. Give each its own port"
             ),
             (["--history-retention=-1h"], "--history-retention must be 0 or between 1s and 876000h (set to -1h)"),
-            (["--archive-retention=1h"], "--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune"),
+            (
+                ["--archive-retention=1h"],
+                "--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune"
+            ),
             (["--archive-interval=0"], "--archive-interval must be between 1s and 876000h (set to 0)"),
             (
                 ["--history-events=18446744073709551615"],

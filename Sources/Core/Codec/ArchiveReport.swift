@@ -6,7 +6,9 @@ package struct ArchiveReport: Equatable, Sendable {
         package let start: UInt64
         package let end: UInt64
 
-        package init(timeline: UInt32, start: UInt64, end: UInt64) { (self.timeline, self.start, self.end) = (timeline, start, end) }
+        package init(timeline: UInt32, start: UInt64, end: UInt64) {
+            (self.timeline, self.start, self.end) = (timeline, start, end)
+        }
 
         package var isBase: Bool { start == end }
     }

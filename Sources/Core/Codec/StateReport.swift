@@ -60,7 +60,10 @@ package struct StateReport: Equatable, Sendable {
     /// One for each destination of the sender, so at most two.
     package var archives: [ArchiveReport]
 
-    package init(status: StateStatus, digests: [StateDigest], isChecked: Bool = false, incarnation: UInt64 = 0, archives: [ArchiveReport] = []) {
+    package init(
+        status: StateStatus, digests: [StateDigest], isChecked: Bool = false, incarnation: UInt64 = 0,
+        archives: [ArchiveReport] = []
+    ) {
         self.archives = archives
         self.isChecked = isChecked
         self.incarnation = incarnation
@@ -74,7 +77,9 @@ package struct StateReport: Equatable, Sendable {
 enum StateReportCodec {
     private static let wordsPerDigest = 10
 
-    static func size(of report: StateReport) -> Int { report.archives.reduce(12) { $0 + $1.size } + 8 * wordsPerDigest * report.digests.count }
+    static func size(of report: StateReport) -> Int {
+        report.archives.reduce(12) { $0 + $1.size } + 8 * wordsPerDigest * report.digests.count
+    }
 
     /// - Precondition: the report has at most `StateReport.maxDigests` digests.
     static func encode(_ report: StateReport, into writer: inout ByteWriter) {
@@ -112,6 +117,7 @@ enum StateReportCodec {
         guard let destinations = reader.readByte(), destinations <= 2 else { return nil }
         let archives = (0..<destinations).compactMap { _ in ArchiveReport.decode(from: &reader) }
         guard archives.count == Int(destinations) else { return nil }
-        return StateReport(status: status, digests: digests, isChecked: checked == 1, incarnation: incarnation, archives: archives)
+        return StateReport(
+            status: status, digests: digests, isChecked: checked == 1, incarnation: incarnation, archives: archives)
     }
 }

@@ -6,10 +6,14 @@ import Storage
 extension Archive {
     /// Like `init`, but explains why a path is no archive.
     package static func require(_ path: String, source: ArchiveSource = ArchiveSource()) throws(RecoveryError) -> Archive {
-        guard source.isRemote || access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        guard source.isRemote || access(path, R_OK) == 0 else {
+            throw .inaccessible("\(path): \(FileOperations.errorText(errno))")
+        }
         if let archive = Archive(path, source: source) { return archive }
         guard !source.isRemote else {
-            throw .rejected("--list-command printed no name of a segment or a base snapshot; make it print one name a line, without a directory")
+            throw .rejected(
+                "--list-command printed no name of a segment or a base snapshot; make it print one name a line, without a directory"
+            )
         }
         throw .rejected(
             "\(path) is not an archive: neither it nor a timeline directory in it has a readable log-*.db or base-*.db; give the "
@@ -57,7 +61,8 @@ extension ArchivedTimeline {
                 if withBases { try openFromBase(start...end, progress: progress) } else {
                     try open(start...end, withBases: false, progress: progress)
                 }
-            if part.unreadable.isEmpty, part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) }) {
+            if part.unreadable.isEmpty, part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) })
+            {
                 return part
             }
         }

@@ -26,7 +26,10 @@ package struct ArchiveRestore {
     /// - Parameters:
     ///   - moment: Nil chooses the end of the archive.
     ///   - bump: Nil chooses one that leads well past every revision in the archive.
-    package init(_ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, to moment: Moment? = nil, in space: KeySpace = .v3, bump: UInt64? = nil)
+    package init(
+        _ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, to moment: Moment? = nil,
+        in space: KeySpace = .v3, bump: UInt64? = nil
+    )
         throws(RecoveryError)
     {
         let archive = try Archive.require(path, source: source)
@@ -94,7 +97,9 @@ package struct ArchiveRestore {
     }
 
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
-    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(RecoveryError)
+        -> Report
+    {
         let history = try openFiles(progress: progress)
         var member = member
         member.indexBump = bump
@@ -117,7 +122,9 @@ extension HistoryExtent {
     /// Resolves a moment to a state that can be restored.
     ///
     /// - Parameter history: The part around the moment.
-    fileprivate func position(at moment: Moment, in space: KeySpace, of history: RecordedHistory) throws(RecoveryError) -> HistoryPosition {
+    fileprivate func position(at moment: Moment, in space: KeySpace, of history: RecordedHistory) throws(RecoveryError)
+        -> HistoryPosition
+    {
         let position: HistoryPosition
         do throws(HistoryError) {
             if case .index(let index) = moment { try windows.require(after: index, upTo: index) }

@@ -22,7 +22,9 @@ package struct HistorySummary: Sendable {
         }
     }
 
-    private init(summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)) {
+    private init(
+        summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)
+    ) {
         self.path = path
         timeline = Archive.timeline(of: path)
         let (directory, prefix) = Archive.locate(path)

@@ -25,7 +25,10 @@ package struct RestoreVerification: Sendable {
     ///   - timeline: The timeline of an archive to test; nil tests all.
     ///   - scratchParent: The directory in which to restore; nil uses `TMPDIR`.
     /// - Throws: If the test could not be made. Defects of the input are `problems`.
-    package init(_ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, scratchParent: String? = nil, progress: ProgressReport? = nil)
+    package init(
+        _ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, scratchParent: String? = nil,
+        progress: ProgressReport? = nil
+    )
         throws(RecoveryError)
     {
         guard remote != nil || access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
@@ -52,14 +55,18 @@ package struct RestoreVerification: Sendable {
             ?? archive.directories
         {
             var result = TimelineResult(path: directory, timeline: Archive.timeline(of: directory))
-            do throws(StorageError) { try test(&result, from: archive.source, in: scratch.path, progress) } catch .diskFull(let text) {
+            do throws(StorageError) { try test(&result, from: archive.source, in: scratch.path, progress) } catch .diskFull(
+                let text)
+            {
                 throw .inaccessible("no space left on the device: \(text); choose another place with --scratch-dir")
             } catch { report(error) }
             timelines.append(result)
         }
     }
 
-    private mutating func test(_ result: inout TimelineResult, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?)
+    private mutating func test(
+        _ result: inout TimelineResult, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?
+    )
         throws(StorageError)
     {
         let timeline = try ArchivedTimeline(result.path, source: source)

@@ -37,7 +37,9 @@ package final class StoreView {
     /// A backup is verified in full first.
     ///
     /// - Parameter timeline: Selects one timeline of an archive that has several.
-    package init(_ path: String, timeline: String? = nil, scope: Scope = .everything, progress: ProgressReport? = nil) throws(RecoveryError) {
+    package init(_ path: String, timeline: String? = nil, scope: Scope = .everything, progress: ProgressReport? = nil)
+        throws(RecoveryError)
+    {
         self.path = path
         let directory = DataDirectory(path: path)
         let archive = FileOperations.exists(directory.member) ? nil : Archive(path)

@@ -18,7 +18,9 @@ package final class Connection {
     /// - Parameters:
     ///   - earlier: The contents for the `overlay` profile.
     ///   - original: The file that errors name, if `path` is a temporary copy.
-    package init(_ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil, copyOf original: String? = nil) throws(SQLiteError) {
+    package init(
+        _ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil, copyOf original: String? = nil
+    ) throws(SQLiteError) {
         self.path = original ?? path
         var flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI
         flags |= profile.opensReadOnly ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE

@@ -50,7 +50,8 @@ struct PackageTests {
         let file = try #require(Files.names(testDir.path).first { $0.hasPrefix("etclite_") && $0.hasSuffix(".deb") })
         let control = try Run("dpkg-deb", ["--field", testDir(file)]).text
         for line in [
-            "Package: etclite\n", "Depends: libc6 (>= ", "libsqlite3-0 (>= ", "libzstd1 (>= ", "Conflicts: etcd, etcd-server, etcd-client\n",
+            "Package: etclite\n", "Depends: libc6 (>= ", "libsqlite3-0 (>= ", "libzstd1 (>= ",
+            "Conflicts: etcd, etcd-server, etcd-client\n",
         ] {
             #expect(control.contains(line), "\(control)")
         }

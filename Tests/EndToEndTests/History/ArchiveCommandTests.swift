@@ -39,7 +39,9 @@ struct ArchiveCommandTests {
         try server.stop()
 
         let names = try String(contentsOfFile: testDir("names"), encoding: .utf8).split(separator: "\n")
-        #expect(names.compactMap { $0.split(separator: ".", maxSplits: 1).last.map(String.init) } == history.closed.map { $0 + ".zst" })
+        #expect(
+            names.compactMap { $0.split(separator: ".", maxSplits: 1).last.map(String.init) }
+                == history.closed.map { $0 + ".zst" })
         let descriptors = try String(contentsOfFile: testDir("descriptors"), encoding: .utf8)
         #expect(!descriptors.contains("member") && !descriptors.contains("anon_inode"), "\(descriptors)")
         #expect(try HistoryFiles.restore(testDir("remote"), into: testDir("restored")).files().files.count == 3)
@@ -107,7 +109,9 @@ struct ArchiveCommandTests {
         #expect(try HistoryFiles.restore(testDir("remote"), into: testDir("restored")).files().files.count == 11)
     }
 
-    @Test("An archive that age encrypts and rclone ships to S3 is pruned, verified and restored there", .enabled(if: hasS3, "weed, rclone or age is not installed"))
+    @Test(
+        "An archive that age encrypts and rclone ships to S3 is pruned, verified and restored there",
+        .enabled(if: hasS3, "weed, rclone or age is not installed"))
     func archiveIsShippedToS3() throws {
         let testDir = try TestDirectory()
         try FileManager.default.createDirectory(atPath: testDir("s3"), withIntermediateDirectories: true)
@@ -157,7 +161,8 @@ struct ArchiveCommandTests {
             return run.text
         }
         let before = try shell("$LIST")
-        _ = try shell("utl prune --retention 1s --dry-run > old; sed 's/$/.age/' old | \(rclone) delete s3:etclite --files-from -")
+        _ = try shell(
+            "utl prune --retention 1s --dry-run > old; sed 's/$/.age/' old | \(rclone) delete s3:etclite --files-from -")
         #expect(try shell("$LIST").count < before.count)
         #expect(try shell("utl verify").contains("ok: no problem found"))
         #expect(try shell("rm fetched; utl restore --data-dir restored; grep -c base- fetched").contains(/\n[12]\n$/))

@@ -48,6 +48,7 @@ struct PruningTests {
         #expect(try Run(Program.offlineTool, arguments).succeeded)
         #expect(Files.names(timeline.path) == before.filter { !dry.text.contains($0) })
         try expectPrunedAndRestorable(keys: keys)
-        #expect(try Program.etcliteutl("prune", testDir("data/member/history"), "--retention", "1s").text.contains("only an archive"))
+        #expect(
+            try Program.etcliteutl("prune", testDir("data/member/history"), "--retention", "1s").text.contains("only an archive"))
     }
 }

@@ -56,7 +56,8 @@ struct FailpointTests {
             $0
         }
         let others =
-            PointInTimeRestoreTests.failpoints + PruningTests.failpoints + Self.clusterFailpoints + ForceNewClusterTests.failpoints
+            PointInTimeRestoreTests.failpoints + PruningTests.failpoints + Self.clusterFailpoints
+            + ForceNewClusterTests.failpoints
             + SpaceReclamationTests.failpoints + Self.importFailpoints
             + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
             + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints + LogRepairTests.failpoints

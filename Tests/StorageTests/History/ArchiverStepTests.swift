@@ -26,7 +26,10 @@ private final class SteppedMember {
     private let queue: Queue
     private var now: Int64 = 0
 
-    init(retention: Int64 = 24 * 3600 * HistorySettings.second, recordingFrom start: UInt64 = 0, id: UInt64 = 0xab, sharing shared: String? = nil, command: String? = nil) throws {
+    init(
+        retention: Int64 = 24 * 3600 * HistorySettings.second, recordingFrom start: UInt64 = 0, id: UInt64 = 0xab,
+        sharing shared: String? = nil, command: String? = nil
+    ) throws {
         let identity = Identity(member: MemberID(id), cluster: Logs.identity.cluster, origin: "test")
         let member = try RecordingMember(HistoryModel(seed: 1, count: 60), seed: 1, identity: identity)
         if start > 0 { try member.flush(upTo: start) }
@@ -201,7 +204,8 @@ struct SharedArchiveTests {
             try first.write(upTo: 11)
         }
         if fault != "hanging" { try first.write(upTo: 30) }
-        second.hear(first, seconds: ["hanging", "gap"].contains(fault) ? 62 : 3, status: fault == "diverged" ? .outvoted : .serving)
+        second.hear(
+            first, seconds: ["hanging", "gap"].contains(fault) ? 62 : 3, status: fault == "diverged" ? .outvoted : .serving)
         #expect(second.segmentEnds == [10, 25] && first.segmentEnds.first == 10)
     }
 

@@ -18,8 +18,12 @@ struct ZstdTests {
     }
 
     private func expectRejected(_ bytes: [UInt8], _ reason: String = "", sourceLocation: SourceLocation = #_sourceLocation) {
-        let text = #expect(throws: StorageError.self, sourceLocation: sourceLocation) { try convert(bytes, Zstd.decompress) }?.description ?? ""
-        #expect(text.contains(directory.file("in")) && (reason.isEmpty || text.contains(reason)), "\(text)", sourceLocation: sourceLocation)
+        let text =
+            #expect(throws: StorageError.self, sourceLocation: sourceLocation) { try convert(bytes, Zstd.decompress) }?
+            .description ?? ""
+        #expect(
+            text.contains(directory.file("in")) && (reason.isEmpty || text.contains(reason)), "\(text)",
+            sourceLocation: sourceLocation)
         #expect(!FileOperations.exists(directory.file("out")), sourceLocation: sourceLocation)
     }
 

@@ -37,7 +37,9 @@ struct PruneCommand: ParsableCommand {
     private var nanoseconds: Int64 { GoLiteral.duration(retention, allowsDays: true) ?? 0 }
 
     func validate() throws {
-        guard nanoseconds >= HistorySettings.second else { throw ValidationError("--retention: expected at least 1s, such as 30d") }
+        guard nanoseconds >= HistorySettings.second else {
+            throw ValidationError("--retention: expected at least 1s, such as 30d")
+        }
         guard (archive == nil) == remote.isGiven else { throw ValidationError("expected either an archive or --restore-command") }
         guard dryRun || !remote.isGiven else { throw ValidationError("--restore-command cannot remove files; add --dry-run") }
     }

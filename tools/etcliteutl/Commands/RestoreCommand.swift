@@ -85,7 +85,9 @@ struct RestoreCommand: ParsableCommand {
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
-        guard [file, archive, remote.restoreCommand].count(where: { $0 != nil }) == 1 else { throw ValidationError("expected either a source or --archive or --restore-command") }
+        guard [file, archive, remote.restoreCommand].count(where: { $0 != nil }) == 1 else {
+            throw ValidationError("expected either a source or --archive or --restore-command")
+        }
         guard try file == nil || until.moment() == nil && timeline == nil && !dryRun else {
             throw ValidationError("--to, --timeline and --dry-run require --archive")
         }
@@ -138,7 +140,8 @@ struct RestoreCommand: ParsableCommand {
         let builder = dryRun ? nil : try dataDir.map { try DirectoryBuilder($0) }
         let prefix = builder.map { $0.scratch + "/files" }
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
-        let plan = try ArchiveRestore(archive, source: source, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
+        let plan = try ArchiveRestore(
+            archive, source: source, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
         if !common.json { Output.print(table: preview.table) }
         try plan.openFiles(progress: common.progressReporter())

@@ -33,7 +33,9 @@ struct VerifyCommand: ParsableCommand {
 
     func run() throws {
         let result = try StandardStreams.withInput(source, in: scratchDir) { path in
-            try RestoreVerification(path, remote: remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" }), timeline: timeline, scratchParent: scratchDir, progress: common.progressReporter())
+            try RestoreVerification(
+                path, remote: remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" }), timeline: timeline,
+                scratchParent: scratchDir, progress: common.progressReporter())
         }
         if common.json { Output.print(json: VerifyJSON(result, source: source)) } else { print(result) }
         guard result.problems.isEmpty else { throw ExitCode(1) }

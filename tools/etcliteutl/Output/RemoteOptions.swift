@@ -35,7 +35,8 @@ struct RemoteOptions: ParsableArguments {
         let names = [UInt8](listing).split { $0 < 0x20 }.map { String(decoding: $0, as: UTF8.self) }
         // The newest timeline must not be overlooked because it is in a directory.
         if let name = names.first(where: { Timeline(String(decoding: $0.utf8.prefix { $0 != 0x2F }, as: UTF8.self)) != nil }) {
-            throw RecoveryError.rejected("--list-command printed \(name), of a timeline's directory; name that directory in both commands")
+            throw RecoveryError.rejected(
+                "--list-command printed \(name), of a timeline's directory; name that directory in both commands")
         }
         let command = ArchiveCommand(restoreCommand, isInteractive: true)
         return ArchiveSource.Remote(names: names) { (name, path) throws(StorageError) in

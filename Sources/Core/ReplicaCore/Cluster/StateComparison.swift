@@ -143,7 +143,8 @@ package struct StateComparison: Sendable {
     package func report(_ digests: [StateDigest], archives: [ArchiveReport] = []) -> StateReport {
         var archives = archives
         for offset in archives.indices { archives[offset].receipts.removeAll { $0.end > confirmedIndex?.value ?? 0 } }
-        return StateReport(status: status, digests: digests, isChecked: check == .passed, incarnation: incarnation, archives: archives)
+        return StateReport(
+            status: status, digests: digests, isChecked: check == .passed, incarnation: incarnation, archives: archives)
     }
 
     /// A snapshot has replaced the state that the recorded digests describe.

@@ -71,7 +71,8 @@ enum StartupChecks {
         guard settings.duration("archive-retention") == 0 || settings.isGiven("archive-dir") else {
             throw .verification("--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune")
         }
-        for (name, allowsZero) in [("history-retention", true), ("archive-retention", true), ("archive-interval", false)] where settings.isGiven(name) {
+        for (name, allowsZero) in [("history-retention", true), ("archive-retention", true), ("archive-interval", false)]
+        where settings.isGiven(name) {
             let duration = GoLiteral.duration(settings.text(name)) ?? 0
             if allowsZero, duration == 0 { continue }
             guard (HistorySettings.second...HistorySettings.maxDuration).contains(duration) else {

@@ -121,7 +121,10 @@ private struct Listing {
         self.init(path, segments: listed.segments, bases: bases, unreadable: unreadable)
     }
 
-    init(_ path: String, segments found: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable failed: [HistoryDirectory.UnreadableFile]) {
+    init(
+        _ path: String, segments found: [SegmentCatalog.Item], bases: [BaseSnapshot],
+        unreadable failed: [HistoryDirectory.UnreadableFile]
+    ) {
         (self.path, segments, self.bases) = (path, found, bases)
         for (file, error) in failed.map({ ($0.file, $0.error) }) {
             guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {

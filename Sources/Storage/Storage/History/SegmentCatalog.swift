@@ -26,7 +26,10 @@ package final class SegmentCatalog {
         package func open() throws(StorageError) -> Segment {
             if let resident { return resident }
             do {
-                if let segment = try Segment.open(header.file, in: directory, source: source, isChecked: source?.isRemote != true), isExtended(by: segment.header) {
+                if let segment = try Segment.open(
+                    header.file, in: directory, source: source, isChecked: source?.isRemote != true),
+                    isExtended(by: segment.header)
+                {
                     return segment
                 }
             } catch {

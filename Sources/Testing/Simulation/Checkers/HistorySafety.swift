@@ -33,7 +33,8 @@ struct HistorySafety {
     mutating func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, hash: StateHash) {
         guard applied[entry.index.value] == nil else { return }
         applied[entry.index.value] = Applied(
-            term: entry.term, time: entry.payload.time, contents: entry.checksum(after: 0), outcome: EntryOutcome(outcome), hash: hash)
+            term: entry.term, time: entry.payload.time, contents: entry.checksum(after: 0), outcome: EntryOutcome(outcome),
+            hash: hash)
     }
 
     private func read<Value>(_ body: () throws -> Value) throws(Violation) -> Value {
@@ -121,7 +122,9 @@ struct HistorySafety {
     /// Checks the archive after `hosts` have archived everything, and replays it.
     ///
     /// - Parameter hosts: Each with the index of its state database.
-    func checkArchive(_ path: String, hosts: [(history: Host, index: UInt64)], retention: Int64, scratch: String) throws(Violation) {
+    func checkArchive(_ path: String, hosts: [(history: Host, index: UInt64)], retention: Int64, scratch: String)
+        throws(Violation)
+    {
         let archive = try read { try ArchivedTimeline(path).open() }
         if let unreadable = archive.unreadable.first { throw Violation("history files", "\(unreadable.error)") }
         for segment in archive.segments { try check(read { try segment.open() }) }

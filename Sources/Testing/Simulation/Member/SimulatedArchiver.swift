@@ -191,7 +191,8 @@ extension World {
         }
         let path = "\(SimulatedArchiver.volume)/\(Timeline(cluster: World.cluster, number: number))"
         checks.check { () throws(Violation) in
-            try checks.history.checkArchive(path, hosts: archived, retention: settings.history?.archiveRetention ?? 0, scratch: "/sim/replay/tree.db")
+            try checks.history.checkArchive(
+                path, hosts: archived, retention: settings.history?.archiveRetention ?? 0, scratch: "/sim/replay/tree.db")
         }
         count("archives replayed")
     }

@@ -22,7 +22,9 @@ package struct ArchiveCommand: Sendable {
 
     /// - Parameter isInteractive: Whether the command shares the caller's terminal, so that it can ask for a passphrase and be
     ///   interrupted. It then has no time limit.
-    package init(_ template: String, isInteractive: Bool = false) { (self.template, self.isInteractive) = (template, isInteractive) }
+    package init(_ template: String, isInteractive: Bool = false) {
+        (self.template, self.isInteractive) = (template, isInteractive)
+    }
 
     /// Replaces `%p`, `%f` and `%%` as PostgreSQL does. Any other `%` stays, so `date +%s` needs no escaping.
     ///
@@ -108,7 +110,8 @@ package struct ArchiveCommand: Sendable {
         sigfillset(&all)
         posix_spawnattr_setsigmask(&attributes, &none)
         posix_spawnattr_setsigdefault(&attributes, &all)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (isInteractive ? 0 : POSIX_SPAWN_SETPGROUP)))
+        posix_spawnattr_setflags(
+            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (isInteractive ? 0 : POSIX_SPAWN_SETPGROUP)))
         let arguments = [strdup("/bin/sh"), strdup("-c"), strdup(text)]
         defer { for argument in arguments { free(argument) } }
         var pid: pid_t = 0

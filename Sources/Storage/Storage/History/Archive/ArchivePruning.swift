@@ -15,7 +15,8 @@ package struct ArchivePruning: Sendable {
     /// Chooses and verifies the base snapshot, and changes nothing.
     ///
     /// - Parameter now: Nanoseconds since 1970 UTC.
-    package init(_ timeline: ArchivedTimeline, retention: Int64, now: Int64, progress: ProgressReport? = nil) throws(StorageError) {
+    package init(_ timeline: ArchivedTimeline, retention: Int64, now: Int64, progress: ProgressReport? = nil) throws(StorageError)
+    {
         directory = timeline.directory
         guard timeline.whole == nil else {
             throw .rejected("\(timeline.path) is a member's history or has an open segment; prune only an archive")

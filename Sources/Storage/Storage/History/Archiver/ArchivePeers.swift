@@ -60,7 +60,8 @@ struct ArchivePeers {
     func files(of timeline: UInt32) -> [[HistoryFile]] {
         peers.map { peer in
             peer.report.receipts.filter { $0.timeline == timeline }.map { receipt in
-                let kind: HistoryFile.Kind = receipt.isBase ? .base(index: receipt.end) : .segment(first: receipt.start + 1, last: receipt.end)
+                let kind: HistoryFile.Kind =
+                    receipt.isBase ? .base(index: receipt.end) : .segment(first: receipt.start + 1, last: receipt.end)
                 return HistoryFile(kind, member: peer.member, isCompressed: true)
             }
         }

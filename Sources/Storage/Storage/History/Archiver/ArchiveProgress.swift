@@ -62,7 +62,10 @@ struct ArchiveProgress: Equatable {
     /// Whether the present state could not be restored, or only slowly, once the destination has received all local files.
     ///
     /// - Parameter staged: A base snapshot that waits to be archived and is not part of `contents`.
-    func needsBase(_ contents: HistoryContents, staged: HistoryItem?, wallTime: Int64, interval: Int64 = HistorySettings().archiveBaseInterval) -> Bool {
+    func needsBase(
+        _ contents: HistoryContents, staged: HistoryItem?, wallTime: Int64,
+        interval: Int64 = HistorySettings().archiveBaseInterval
+    ) -> Bool {
         // A base snapshot that is no newer than the last one would not be archived.
         guard contents.timeline != Timeline.unassigned, contents.state.index > max(base, skippedBase) else { return false }
         var first = contents.window(of: contents.timeline).start.index

@@ -187,7 +187,9 @@ package final class Archiver {
         // While nothing is recorded, each flush makes the last base snapshot useless.
         if progress.isInterrupted, let last = baseMaker.lastMadeAt, now - last < settings.archiveInterval { return }
         let isDueForArchive = shippers.contains {
-            !$0.isFailing && $0.progress.needsBase(contents, staged: baseMaker.staged, wallTime: time.wall, interval: settings.archiveBaseInterval)
+            !$0.isFailing
+                && $0.progress.needsBase(
+                    contents, staged: baseMaker.staged, wallTime: time.wall, interval: settings.archiveBaseInterval)
         }
         guard isDue && fits || isDueForArchive else { return }
         baseMaker.start(for: fits ? .history : .archive, bytes: bytes, at: now)

@@ -49,7 +49,8 @@ struct Delivery: Sendable {
     ///   - peerFiles: The newest file of each other member.
     /// - Throws: `corrupted` only if the local file is damaged.
     func copy(
-        into archive: String, expecting expected: UInt64?, tail: Tail?, peerFiles: [HistoryFile], _ cancellation: CancellationToken
+        into archive: String, expecting expected: UInt64?, tail: Tail?, peerFiles: [HistoryFile],
+        _ cancellation: CancellationToken
     ) throws(StorageError) -> Outcome {
         let directory = "\(archive)/\(timeline)"
         func exists(_ file: HistoryFile) -> Bool { FileOperations.exists(directory + "/" + file.name) }
@@ -75,7 +76,9 @@ struct Delivery: Sendable {
         return .archived(substitutes: found, tail: Tail(timeline: timeline, files: files, separate: separate))
     }
 
-    private func write(into directory: String, beside files: [HistoryFile], _ cancellation: CancellationToken) throws(StorageError) {
+    private func write(into directory: String, beside files: [HistoryFile], _ cancellation: CancellationToken)
+        throws(StorageError)
+    {
         try FileOperations.makeDurableDirectory(directory)
         let (target, partial) = (directory + "/" + archived.name, partialPath(in: directory))
         defer { try? FileOperations.remove(partial) }
@@ -86,7 +89,9 @@ struct Delivery: Sendable {
         if FileOperations.exists(target) {
             // The bytes may differ, because a member that applies entries again after a restart also records them again. The
             // process that copied the file may have ended before the name was durable.
-            if try compare(segment, with: archived, in: directory, cancellation) { return try FileOperations.synchronize(directory) }
+            if try compare(segment, with: archived, in: directory, cancellation) {
+                return try FileOperations.synchronize(directory)
+            }
             try archived.setAside(in: directory)
         }
         try FileOperations.remove(partial)
@@ -107,7 +112,8 @@ struct Delivery: Sendable {
     /// command may be what moves it away.
     ///
     /// - Parameter staging: The directory for a compressed copy otherwise.
-    func run(_ command: ArchiverHost.Command, staging: String, _ cancellation: CancellationToken) throws(StorageError) -> Outcome {
+    func run(_ command: ArchiverHost.Command, staging: String, _ cancellation: CancellationToken) throws(StorageError) -> Outcome
+    {
         // Without a directory in it, so that PostgreSQL's `cp %p DIR/%f` works.
         let flatName = HistoryFile(item.file.kind, member: item.file.member, prefix: timeline, isCompressed: true).name
         if let copy = archive.map({ "\($0)/\(timeline)/\(archived.name)" }), FileOperations.exists(copy) {
@@ -133,7 +139,9 @@ struct Delivery: Sendable {
         return item.file.isBase ? nil : try openVerified(item.file, at: item.path, cancellation)
     }
 
-    private func openVerified(_ file: HistoryFile, at path: String, _ cancellation: CancellationToken) throws(StorageError) -> Segment? {
+    private func openVerified(_ file: HistoryFile, at path: String, _ cancellation: CancellationToken) throws(StorageError)
+        -> Segment?
+    {
         try FileOperations.requireFile(path, followLinks: true)
         let segment = try Segment(mapErrors { () throws(SQLiteError) in try Connection(path, as: .immutable) }, file)
         segment?.interrupt { cancellation.isCancelled }

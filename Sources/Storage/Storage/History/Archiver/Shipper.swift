@@ -40,7 +40,9 @@ final class Shipper {
 
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
-    init(_ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity, host: ArchiverHost) {
+    init(
+        _ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity, host: ArchiverHost
+    ) {
         (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
         status = ArchiverStatus.Destination(name: { if case .directory = destination { "dir" } else { "command" } }())
         transfer = directory.transfer
@@ -188,7 +190,8 @@ final class Shipper {
     private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
         mayRelyOnPeers(for: item) && !isStopping && time.monotonic - item.writtenAt < settings.maxPeerWait
             && peers.hasArchiver(before: identity.member, at: time.monotonic)
-            && (!item.file.isBase || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
+            && (!item.file.isBase
+                || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
     }
 
     /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for a base
@@ -225,7 +228,8 @@ final class Shipper {
                 running.append(Running(item: item, job: job))
             case .command:
                 guard isReady, running.isEmpty else { return }
-                let job = ArchiverJob(.archive, on: host) { [command = host.runCommand, transfer] (cancellation) throws(StorageError) in
+                let job = ArchiverJob(.archive, on: host) {
+                    [command = host.runCommand, transfer] (cancellation) throws(StorageError) in
                     try delivery.run(command, staging: transfer, cancellation)
                 }
                 running.append(Running(item: item, job: job))
