@@ -26,7 +26,7 @@ package protocol ReplicaFiles: AnyObject {
     func checkState(onSound: @escaping () -> Void)
     /// Stops or resumes making base snapshots and feeding the archive.
     func suspendArchiving(_ isSuspended: Bool)
-    /// What this member has archived, for its peers.
+    /// The files that this member has archived, for its peers.
     var archiveReports: [ArchiveReport] { get }
     func passToArchiver(_ report: StateReport, from member: MemberID)
     /// Records across restarts that the state differs from the majority's.

@@ -24,7 +24,7 @@ package final class ArchiveMailbox: Sendable {
     }
 }
 
-/// What the other members with the same destination have archived, and whether one of them is about to. Does no I/O.
+/// The files that other members have archived at the same destination, and whether one of them is about to. Does no I/O.
 ///
 /// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped for receipts alone,
 /// so members that disagree about it cause a duplicate or a delay, never a gap. See docs/architecture/history.md.
