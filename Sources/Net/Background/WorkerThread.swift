@@ -63,9 +63,6 @@ package final class WorkerThread: Sendable {
     /// for. The difference is small, so that the thread does not starve on a busy host; eventually a client waits for it too.
     package static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 4) }
 
-    /// Sleeps between small steps of background work, for about as long as one step takes.
-    package static func yieldCPU() { usleep(400) }
-
     package func join() { pthread_join(handle, nil) }
 
     /// Lets the system reclaim the thread's stack when it exits, without a join.

@@ -50,8 +50,6 @@ final class ApplyWorker: @unchecked Sendable {
     /// The approximate size of the changes that are applied but not flushed.
     private let unwritten = Atomic<Int>(0)
     var bytesUnwritten: Int { unwritten.load(ordering: .relaxed) }
-    /// Whether there has been significant write traffic recently. Callable from any thread.
-    var isUnderLoad: Bool { bytesUnwritten > 256 << 10 }
     private let pendingAllowed = Atomic<Int>(.max)
     /// `StateQueue.pendingBytesAllowed`. Callable from any thread.
     var pendingBytesAllowed: Int { pendingAllowed.load(ordering: .relaxed) }

@@ -115,6 +115,9 @@ package enum BackupFile {
     {
         try FileOperations.requireFile(path, followLinks: true)
         guard let connection = try ManifestDatabase.open(path, cancellation) else {
+            if PrereleaseBackup.schemas.contains(PrereleaseBackup.schema(of: path) ?? 0) {
+                throw PrereleaseBackup.refusal(of: path)
+            }
             throw .rejected("\(path) is not an etclite backup: it has no table backup with the expected definition")
         }
         return connection
