@@ -209,9 +209,10 @@ struct SharedArchiveTests {
         #expect(second.segmentEnds == [10, 25] && first.segmentEnds.first == 10)
     }
 
-    @Test func stoppingStandbyDoesNotWait() throws {
+    @Test(arguments: [true, false])
+    func stoppingOrForgettingStandbyDoesNotWait(isStopping: Bool) throws {
         let (first, second) = try makePair()
-        second.archiver.beginShutdown()
+        if isStopping { second.archiver.beginShutdown() } else { second.archiver.forget(upTo: 20) { _ in } }
         second.hear(first)
         #expect(second.segmentEnds == [10, 25] && first.segmentEnds == [10])
     }

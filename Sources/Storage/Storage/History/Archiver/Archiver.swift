@@ -79,6 +79,7 @@ package final class Archiver {
             continueForgetting(at: now)
             if !isStopping, forgetting == nil { startBaseIfDue(progress, at: time) }
             for (offset, shipper) in shippers.enumerated() {
+                shipper.mayWaitForPeers = !isStopping && forgetting == nil
                 shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: time)
             }
         }
@@ -236,7 +237,7 @@ package final class Archiver {
         pruner?.cancel()
         baseMaker.cancel()
         writer.endSegment()
-        for shipper in shippers { shipper.beginShutdown() }
+        for shipper in shippers { shipper.endBackoff() }
     }
 
     /// Whether the last step has left no work running, so that each destination has everything or is failing.

@@ -25,7 +25,8 @@ final class Shipper {
     /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
     private var receipts: [ArchiveReport.Receipt] = []
     private var tail: Delivery.Tail?
-    private var isStopping = false
+    /// False while a shutdown or a `forget` waits for the archive.
+    var mayWaitForPeers = true
     private(set) var progress = ArchiveProgress()
     private var running: [Running] = []
     private var backoff = Backoff(maxSeconds: 30)
@@ -188,7 +189,7 @@ final class Shipper {
     }
 
     private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
-        mayRelyOnPeers(for: item) && !isStopping && time.monotonic - item.writtenAt < settings.maxPeerWait
+        mayRelyOnPeers(for: item) && mayWaitForPeers && time.monotonic - item.writtenAt < settings.maxPeerWait
             && peers.hasArchiver(before: identity.member, at: time.monotonic)
             && (!item.file.isBase
                 || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
@@ -246,11 +247,8 @@ final class Shipper {
         host.report(.droppedUnarchived(destination: flag, first: max(item.start, progress.end) + 1))
     }
 
-    /// Allows another attempt at once, and ends the wait for other members, which may be stopping too.
-    func beginShutdown() {
-        isStopping = true
-        backoff.reset()
-    }
+    /// Allows another attempt at once.
+    func endBackoff() { backoff.reset() }
 
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
