@@ -9,6 +9,11 @@ extension DataDirectory {
         FileOperations.readSystemFile(forgottenFile).flatMap { UInt64($0.filter { !$0.isWhitespace }) } ?? 0
     }
 
+    /// Lowers a record that is from databases which have been replaced. It would otherwise cover later commands.
+    package func limitForgottenEntry(to logEnd: UInt64) throws(StorageError) {
+        if forgottenEntry > logEnd { try FileOperations.replace(forgottenFile, with: "\(logEnd)\n") }
+    }
+
     /// For a rebuilt directory of the same member, which would otherwise remove its base snapshots again.
     package func copyForgottenEntry(to other: DataDirectory) throws(StorageError) {
         if forgottenEntry > 0 { try FileOperations.replace(other.forgottenFile, with: "\(forgottenEntry)\n") }

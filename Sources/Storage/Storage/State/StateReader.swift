@@ -315,7 +315,7 @@ package final class StateReader {
         }
         guard try mapErrors({ () throws(SQLiteError) in try row.step() }), row.integer(0) >= 0, row.integer(1) >= 0,
             row.integer(3) >= 0, let hash = StateHash(hex: row.text(4)), row.integer(12) >= 0, row.integer(12) <= row.integer(13),
-            row.integer(13) <= max(0, row.integer(9))
+            row.integer(13) <= max(0, row.integer(9)), row.integer(16) <= row.integer(15), row.integer(15) <= row.integer(0)
         else {
             throw .corrupted(file: connection.path, location: "table state", reason: "it is empty, or a value is out of range")
         }

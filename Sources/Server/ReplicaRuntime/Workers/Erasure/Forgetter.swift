@@ -32,6 +32,9 @@ final class Forgetter: Sendable {
         (self.directory, self.settings, self.scrubber, self.flushWorker) = (directory.path, settings, scrubber, flushWorker)
         (self.logEraser, self.archiveWorker, self.logEvent) = (logEraser, archiveWorker, logEvent)
         progress = Mutex(Progress(finished: min(directory.forgottenEntry, logEnd.value)))
+        do { try directory.limitForgottenEntry(to: logEnd.value) } catch {
+            logEvent(.history("\(error); remove the cause and restart before you run etclitectl forget", isWarning: true))
+        }
         flushWorker.eraser.onForgetting.set { [weak self] forgetting in
             self?.progress.withLock { $0.latest = forgetting }
             self?.startLatest(after: 0)
@@ -77,7 +80,12 @@ final class Forgetter: Sendable {
     private func removeSetAsideFiles(_ forgetting: Forgetting) {
         BackgroundPool.member.submit { [self] in
             do throws(StorageError) {
-                try DataDirectory(path: directory).finishForgetting(entry: forgetting.entry)
+                let paths = DataDirectory(path: directory)
+                // Its removal at the start may have failed.
+                if archiveWorker == nil {
+                    for name in try FileOperations.list(paths.history) { try FileOperations.remove(paths.history + "/" + name) }
+                }
+                try paths.finishForgetting(entry: forgetting.entry)
                 end(forgetting, nil)
             } catch { end(forgetting, error) }
         }
