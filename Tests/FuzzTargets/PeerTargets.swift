@@ -79,7 +79,7 @@ struct MemoryStores {
     private var tree = KeyTree(table: MemoryNodeTable(), index: 0)
     private var keys = MVCCStore(table: MemoryMVCCTable())
     private var access = V2AuthStore()
-    private var rangeAccess = V3AuthStore()
+    private var v3Auth = V3AuthStore()
     private var members = [Member(id: MemberID(1), peerURLs: ["http://a:2380"])]
 
     mutating func apply(_ payload: EntryPayload) {
@@ -93,7 +93,7 @@ struct MemoryStores {
         } else if let command = V2AuthCodec.decode(payload) {
             _ = access.apply(command)
         } else if let command = V3AuthCodec.decode(payload) {
-            _ = rangeAccess.apply(command)
+            _ = v3Auth.apply(command)
         } else if let change = MembershipCodec.decode(payload), MembershipRules.rejection(of: change, in: members) == nil {
             _ = MembershipRules.canonicalURLConflict(change, in: members)
             members = MembershipRules.applying(change, to: members)
@@ -170,7 +170,7 @@ private enum PeerSeeds {
             .updateUser(name: name, password: nil, grant: [[1]], revoke: []),
             .updateRole(name: [1], grant: nil, revoke: .everything), .enable,
         ]
-        let rangeAccess: [V3AuthCommand] = [
+        let v3Auth: [V3AuthCommand] = [
             .addUser(name, password: name), .addRole(name), .grantRole(name, to: name),
             .grantRange(RangePermission(.readWrite, range), to: name), .enable, .logIn(name, revision: 5, digest: [1]),
         ]
@@ -183,7 +183,7 @@ private enum PeerSeeds {
             keys.map { CommandCodec.encode($0, time: 9, client: [], request: 1) },
             revisions.map { MVCCCodec.encode($0, time: 9, client: [], request: 1) },
             access.map { V2AuthCodec.encode($0, time: 9, client: [], request: 1) },
-            rangeAccess.map { V3AuthCodec.encode($0, time: 9, client: [], request: 1) },
+            v3Auth.map { V3AuthCodec.encode($0, time: 9, client: [], request: 1) },
             members.map { MembershipCodec.encode($0, time: 9, request: 1) },
         ]
     }

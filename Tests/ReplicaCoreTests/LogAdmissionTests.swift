@@ -61,8 +61,8 @@ struct LogAdmissionTests {
         EntryPayload(kind: .keys, operation: 1, path: Array("/".utf8)),
         EntryPayload(kind: .keys, operation: 1, path: Array("/a//b".utf8)),
         EntryPayload(kind: .keys, operation: 1, path: Array(String(repeating: "/a", count: 50_000).utf8)),
-        EntryPayload(kind: .membership, operation: 99), EntryPayload(kind: .access, operation: 99),
-        EntryPayload(kind: .revisions, operation: 3, options: [255]), EntryPayload(kind: .rangeAccess, operation: 99),
+        EntryPayload(kind: .membership, operation: 99), EntryPayload(kind: .v2Auth, operation: 99),
+        EntryPayload(kind: .mvcc, operation: 3, options: [255]), EntryPayload(kind: .v3Auth, operation: 99),
         MembershipCodec.encode(.update(MemberID(1), peerURLs: ["http://a:1", ""]), time: 1, request: 5),
         MembershipCodec.encode(.clusterVersion("99.0.0"), time: 1, request: 5),
     ]

@@ -89,7 +89,7 @@ struct CheckerTests {
         let state = KeyValue(key: [1], value: [2], created: 2, modified: 2, version: 1)
         let entry = LogEntry(index: 1, term: 1, payload: MVCCCodec.encode(command, time: 0, client: [], request: 1))
         func outcome(_ revision: Int64, _ events: [MVCCEvent]) -> AppliedOutcome {
-            .revisions(.success(.operation(.put(previous: nil))), events: events, revision: revision)
+            .mvcc(.success(.operation(.put(previous: nil))), events: events, revision: revision)
         }
         let expected = outcome(2, [MVCCEvent(state)])
         try checker.applied(entry, expected, withPrevious: false, by: one)

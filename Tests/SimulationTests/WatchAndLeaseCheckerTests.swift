@@ -20,7 +20,7 @@ struct WatchAndLeaseCheckerTests {
             let applied = store.apply(command, wantsPrevious: true)
             let entry = LogEntry(
                 index: Index(index), term: 1, payload: MVCCCodec.encode(command, time: 1, client: [], request: index))
-            let outcome = AppliedOutcome.revisions(applied.outcome, events: applied.events, revision: store.current)
+            let outcome = AppliedOutcome.mvcc(applied.outcome, events: applied.events, revision: store.current)
             try model.applied(entry, outcome, withPrevious: true, by: MemberID(1))
             events += applied.events
         }

@@ -10,9 +10,9 @@ extension EntryPayload {
         case .empty: true
         case .keys: CommandCodec.decode(self)?.path.isStorable ?? false
         case .membership: MembershipCodec.decode(self)?.isStorable ?? false
-        case .access: V2AuthCodec.decode(self) != nil
-        case .revisions: MVCCCodec.decode(self) != nil
-        case .rangeAccess: V3AuthCodec.decode(self) != nil
+        case .v2Auth: V2AuthCodec.decode(self) != nil
+        case .mvcc: MVCCCodec.decode(self) != nil
+        case .v3Auth: V3AuthCodec.decode(self) != nil
         case .clock: ClockCodec.decode(self) != nil
         case nil: false
         }

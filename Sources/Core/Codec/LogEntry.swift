@@ -9,11 +9,11 @@ package enum EntryKind: UInt8, Sendable {
     /// A change to the cluster: `MembershipCodec`.
     case membership = 2
     /// A change to v2 users or roles, or enabling or disabling v2 auth: `V2AuthCodec`.
-    case access = 3
+    case v2Auth = 3
     /// A change to the MVCC store (v3): `MVCCCodec`.
-    case revisions = 4
+    case mvcc = 4
     /// A change to v3 users, roles or permissions: `V3AuthCodec`.
-    case rangeAccess = 5
+    case v3Auth = 5
     /// A step of the time of day: `ClockCodec`.
     case clock = 6
 }

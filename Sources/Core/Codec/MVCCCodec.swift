@@ -71,7 +71,7 @@ package enum MVCCCodec {
             value = Array(lines.joined(separator: [UInt8(ascii: "\n")]))
         }
         return EntryPayload(
-            kind: .revisions, version: version, operation: kind.rawValue, path: path, value: value, options: options, time: time,
+            kind: .mvcc, version: version, operation: kind.rawValue, path: path, value: value, options: options, time: time,
             client: client,
             request: request)
     }
@@ -81,7 +81,7 @@ package enum MVCCCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> MVCCCommand? {
-        guard payload.kind == EntryKind.revisions.rawValue, payload.version == version,
+        guard payload.kind == EntryKind.mvcc.rawValue, payload.version == version,
             let kind = Kind(rawValue: payload.operation)
         else {
             return nil
@@ -113,7 +113,7 @@ package enum MVCCCodec {
 
     /// The places in `payload.options` of the values that a transaction may put, by key. `payload.value` is not among them.
     package static func valueRanges(in payload: EntryPayload) -> [[UInt8]: [Range<Int>]] {
-        guard payload.kind == EntryKind.revisions.rawValue, payload.operation == Kind.txn.rawValue else { return [:] }
+        guard payload.kind == EntryKind.mvcc.rawValue, payload.operation == Kind.txn.rawValue else { return [:] }
         var reader = OperationReader(payload)
         reader.valueRanges = [:]
         _ = reader.readTxn(depth: 1)

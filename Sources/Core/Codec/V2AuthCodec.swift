@@ -72,7 +72,7 @@ package enum V2AuthCodec {
         case .disable: (operation, path) = (.disable, [])
         }
         return EntryPayload(
-            kind: .access, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,
+            kind: .v2Auth, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,
             client: client,
             request: request)
     }
@@ -84,7 +84,7 @@ package enum V2AuthCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> V2AuthCommand? {
-        guard let entry = AuthPayload<Operation>(payload, kind: .access, version: version, keywords: Keyword.all) else {
+        guard let entry = AuthPayload<Operation>(payload, kind: .v2Auth, version: version, keywords: Keyword.all) else {
             return nil
         }
         let (operation, parsed) = (entry.operation, entry.lines)

@@ -72,7 +72,7 @@ package enum V3AuthCodec {
             lines.add(Keyword.mark, digest)
         }
         return EntryPayload(
-            kind: .rangeAccess, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,
+            kind: .v3Auth, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,
             client: client,
             request: request)
     }
@@ -82,7 +82,7 @@ package enum V3AuthCodec {
 
     /// Returns nil if the payload is not one that this version writes.
     package static func decode(_ payload: EntryPayload) -> V3AuthCommand? {
-        guard let entry = AuthPayload<Operation>(payload, kind: .rangeAccess, version: version, keywords: Keyword.all) else {
+        guard let entry = AuthPayload<Operation>(payload, kind: .v3Auth, version: version, keywords: Keyword.all) else {
             return nil
         }
         let (operation, parsed, user, role) = (entry.operation, entry.lines, entry.user, entry.role)

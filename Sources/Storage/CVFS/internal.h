@@ -19,7 +19,7 @@ typedef struct {
     int waiting_bytes;
     sqlite3_int64 waiting_offset;
     /* Whether the buffer is flushed at the sync; otherwise at the end of the transaction. */
-    int gathers;
+    int coalesces;
     /* Whether the last write was the header of a non-commit frame. */
     int is_in_frame;
     /* A lower bound of the file size. */
@@ -50,7 +50,7 @@ typedef struct vfs_file {
     int keeps_locks;
     unsigned int kept_locks;
     /* Set during a checkpoint that will copy all frames: adjacent page writes are coalesced in `wal.waiting`. */
-    int gathers_pages;
+    int coalesces_pages;
     /* Whether the buffered pages are index pages. */
     int has_index_pages;
     int is_wal;
@@ -102,7 +102,7 @@ int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_in
 int etclite_wal_peek(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
 int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
 /* Buffers a write and coalesces it with adjacent ones. It may not reach the file until `etclite_wal_flush`. */
-int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
+int etclite_write_coalesced(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
 /* Writes out the buffer. Must precede any other operation on the file. */
 int etclite_wal_flush(vfs_file *file);
 void etclite_wal_free(vfs_file *file);

@@ -153,7 +153,7 @@ int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 of
     return read_parts_of_pages(file, buffer, amount, offset);
 }
 
-enum { GATHERED_PAGES_BYTES = 16 * 1024 };
+enum { COALESCED_PAGES_BYTES = 16 * 1024 };
 
 /* Judged by the first byte (sqlite.org/fileformat2.html#b_tree_pages); WITHOUT ROWID tables are indexes too. A wrong guess only
  * costs an extra write. */
@@ -162,11 +162,11 @@ static int is_index_page(const unsigned char *page) { return page[0] == 0x02 || 
 /* The kernel caches one write as one unit, and writes all of it back when any of its pages changes. Key pages change repeatedly
  * and the value pages between them never do, so the two kinds are not coalesced. */
 static int write_page(vfs_file *file, const void *page, int amount, sqlite3_int64 offset) {
-    if (!file->gathers_pages) return file->real->pMethods->xWrite(file->real, page, amount, offset);
+    if (!file->coalesces_pages) return file->real->pMethods->xWrite(file->real, page, amount, offset);
     int result = is_index_page(page) == file->has_index_pages ? SQLITE_OK : etclite_wal_flush(file);
     file->has_index_pages = is_index_page(page);
-    if (result == SQLITE_OK) result = etclite_write_gathered(file, page, amount, offset);
-    return result != SQLITE_OK || file->wal.waiting_bytes < GATHERED_PAGES_BYTES ? result : etclite_wal_flush(file);
+    if (result == SQLITE_OK) result = etclite_write_coalesced(file, page, amount, offset);
+    return result != SQLITE_OK || file->wal.waiting_bytes < COALESCED_PAGES_BYTES ? result : etclite_wal_flush(file);
 }
 
 int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {

@@ -7,7 +7,7 @@
 
 /* The size of the write buffer. SQLite's unix VFS writes at most 131,071 bytes per call, and reports a longer write as a full
  * disk. */
-enum { GATHERED_BYTES_MAX = 120 * 1024 };
+enum { COALESCED_BYTES_MAX = 120 * 1024 };
 
 enum { AROUND_BYTES = 64 * 1024, PIECE_BYTES = 64 * 1024 };
 
@@ -60,12 +60,12 @@ int etclite_wal_flush(vfs_file *file) {
     if (wal->waiting_bytes == 0) return SQLITE_OK;
     int bytes = wal->waiting_bytes;
     wal->waiting_bytes = wal->has_around = 0;
-    /* The log is the database without page checksums. `gathers` is not set yet while it is being created. */
+    /* The log is the database without page checksums. `coalesces` is not set yet while it is being created. */
     int is_synced_at_commits = file->is_wal && file->database->page_bytes == 0;
     int result = is_synced_at_commits && ends_before(file, wal->waiting_offset + bytes)
         ? write_new_part(file, wal->waiting, bytes, wal->waiting_offset)
         : file->real->pMethods->xWrite(file->real, wal->waiting, bytes, wal->waiting_offset);
-    if (result == SQLITE_OK && wal->gathers && bytes <= SMALL_COMMIT_BYTES) grow_behind_commit(file, wal->waiting_offset + bytes);
+    if (result == SQLITE_OK && wal->coalesces && bytes <= SMALL_COMMIT_BYTES) grow_behind_commit(file, wal->waiting_offset + bytes);
     return result;
 }
 
@@ -103,13 +103,13 @@ int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_in
     return result != SQLITE_OK ? result : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
 }
 
-int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+int etclite_write_coalesced(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
     wal_writes *wal = &file->wal;
     if (wal->waiting == NULL) {
-        wal->waiting = malloc(GATHERED_BYTES_MAX);
+        wal->waiting = malloc(COALESCED_BYTES_MAX);
         if (wal->waiting == NULL) return SQLITE_IOERR_NOMEM;
     }
-    if (offset != wal->waiting_offset + wal->waiting_bytes || wal->waiting_bytes + amount > GATHERED_BYTES_MAX) {
+    if (offset != wal->waiting_offset + wal->waiting_bytes || wal->waiting_bytes + amount > COALESCED_BYTES_MAX) {
         int result = etclite_wal_flush(file);
         if (result != SQLITE_OK) return result;
     }
@@ -123,10 +123,10 @@ int etclite_write_gathered(vfs_file *file, const void *buffer, int amount, sqlit
  * written twice. */
 static int write_in_pieces(vfs_file *file, const unsigned char *buffer, int amount, sqlite3_int64 offset) {
     int first = PIECE_BYTES - (int)(offset % PIECE_BYTES);
-    if (amount < first) return etclite_write_gathered(file, buffer, amount, offset);
-    int result = etclite_write_gathered(file, buffer, first, offset);
+    if (amount < first) return etclite_write_coalesced(file, buffer, amount, offset);
+    int result = etclite_write_coalesced(file, buffer, first, offset);
     if (result == SQLITE_OK) result = etclite_wal_flush(file);
-    return result != SQLITE_OK || amount == first ? result : etclite_write_gathered(file, buffer + first, amount - first, offset + first);
+    return result != SQLITE_OK || amount == first ? result : etclite_write_coalesced(file, buffer + first, amount - first, offset + first);
 }
 
 /* SQLite writes each frame as a header and a page, and the system call costs more than the bytes. No reader sees a frame before
@@ -139,15 +139,15 @@ int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_in
     if (offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
     int more_follows = is_frame_header || wal->is_in_frame;
     wal->is_in_frame = 0;
-    int result = wal->gathers ? etclite_write_gathered(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
+    int result = wal->coalesces ? etclite_write_coalesced(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
     if (result != SQLITE_OK) return result;
     wal->is_in_frame = is_frame_header && big_endian_32((const unsigned char *)buffer + 4) == 0;
-    return more_follows || wal->gathers ? SQLITE_OK : etclite_wal_flush(file);
+    return more_follows || wal->coalesces ? SQLITE_OK : etclite_wal_flush(file);
 }
 
-void etclite_wal_gather(sqlite3 *db) {
+void etclite_wal_coalesce(sqlite3 *db) {
     vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
-    if (file != NULL && file->is_wal) file->wal.gathers = 1;
+    if (file != NULL && file->is_wal) file->wal.coalesces = 1;
 }
 
 /* --- Reading --- */
@@ -189,7 +189,7 @@ int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 off
     /* A writer also reads whole frames, to recompute their checksums. */
     if (!wal->is_written && ((offset == 0 && amount == WAL_HEADER_BYTES) || (wal->page_bytes > 0 && amount == FRAME_HEADER_BYTES + wal->page_bytes)))
         return read_for_index(file, buffer, amount, offset);
-    if (wal->gathers && amount == wal->page_bytes) {
+    if (wal->coalesces && amount == wal->page_bytes) {
         int result = read_around(file, buffer, amount, offset);
         if (result != SQLITE_NOTFOUND) return result;
     }
@@ -252,16 +252,16 @@ int etclite_wal_sync(sqlite3 *db) {
 /* After a complete checkpoint SQLite truncates and syncs the file, which flushes the buffer and reports errors. After a partial
  * one it does neither, so coalescing is safe only if no reader blocks. SQLite probes each reader's lock before copying
  * (sqlite.org/walformat.html#wal_locks). A later reader cannot block: with a single writer, it sees the latest commit. */
-void etclite_wal_gather_pages(sqlite3 *db) {
+void etclite_wal_coalesce_pages(sqlite3 *db) {
     vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
-    if (database != NULL) database->gathers_pages = database->kept_locks >> WRITE_LOCK & 1;
+    if (database != NULL) database->coalesces_pages = database->kept_locks >> WRITE_LOCK & 1;
 }
 
 int etclite_wal_pages_left(sqlite3 *db) {
     vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
     if (database == NULL) return 0;
     int left = database->wal.waiting_bytes;
-    database->gathers_pages = database->wal.waiting_bytes = 0;
+    database->coalesces_pages = database->wal.waiting_bytes = 0;
     return left;
 }
 
@@ -274,7 +274,7 @@ int etclite_wal_lock(vfs_file *file, int offset, int count, int flags) {
     while (count > 0 && file->kept_locks >> offset & 1) offset++, count--;
     if (count == 0) return SQLITE_OK;
     int result = real->xShmLock(file->real, offset, count, flags);
-    if (result != SQLITE_OK) file->gathers_pages = 0;
+    if (result != SQLITE_OK) file->coalesces_pages = 0;
     if (result != SQLITE_OK || !(flags & SQLITE_SHM_LOCK)) return result;
     if (offset <= CHECKPOINT_LOCK) file->kept_locks |= 1u << offset;
     /* A connection that cannot write must not checkpoint either. */
@@ -298,5 +298,5 @@ void etclite_wal_keep_locks(sqlite3 *db, int on) {
     etclite_wal_give_locks_back(file);
     /* From here on, other connections may write to the WAL. */
     vfs_file *wal = etclite_vfs_file(db, SQLITE_FCNTL_JOURNAL_POINTER);
-    if (wal != NULL) wal->wal.gathers = 0;
+    if (wal != NULL) wal->wal.coalesces = 0;
 }

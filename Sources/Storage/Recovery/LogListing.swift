@@ -199,13 +199,13 @@ extension LogListing.Line {
             case .alarm: operation = "alarm"
             case nil: operation = "operation \(payload.operation)"
             }
-        case .access:
+        case .v2Auth:
             kind = "access"
             operation = V2AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
-        case .revisions:
+        case .mvcc:
             kind = "revisions"
             operation = MVCCCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
-        case .rangeAccess:
+        case .v3Auth:
             kind = "rangeAccess"
             operation = V3AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
         case nil: (kind, operation) = ("kind \(payload.kind)", "operation \(payload.operation)")

@@ -51,7 +51,7 @@ package final class Connection {
             }
             if !isReadOnly, sqlite3_db_readonly(handle, "main") == 1 { throw readOnlyHeaderError(nil) }
             // A newly created file has no WAL yet, so this has no effect on it.
-            if profile == .durableWriter { etclite_wal_gather(handle) }
+            if profile == .durableWriter { etclite_wal_coalesce(handle) }
             // The first read of a new file creates its WAL.
             if profile == .stateWriter { try execute("SELECT 1 FROM sqlite_schema LIMIT 1") }
         } catch {
@@ -202,7 +202,7 @@ package final class Connection {
         var copied: Int32 = 0
         sqlite3_busy_timeout(handle, timeoutMilliseconds)
         defer { sqlite3_busy_timeout(handle, ConnectionProfile.durableWriter.busyTimeoutMilliseconds) }
-        etclite_wal_gather_pages(handle)
+        etclite_wal_coalesce_pages(handle)
         let result = sqlite3_wal_checkpoint_v2(handle, nil, mode.constant, &frames, &copied)
         let unwrittenBytes = etclite_wal_pages_left(handle)
         guard result == SQLITE_OK || result & 0xff == SQLITE_BUSY else { throw makeError(result, sql: "checkpoint") }

@@ -27,14 +27,14 @@ package enum PlantedBug: CaseIterable, Sendable {
     /// Returns the outcome that the apply thread reports instead of the true one.
     func distort(_ outcome: AppliedOutcome) -> AppliedOutcome {
         switch (self, outcome) {
-        case (.lostEvents, .revisions(let result, _, let revision)) where revision % 10 == 0:
-            .revisions(result, events: [], revision: revision)
-        case (.noEvents, .revisions(let result, _, let revision)): .revisions(result, events: [], revision: revision)
+        case (.lostEvents, .mvcc(let result, _, let revision)) where revision % 10 == 0:
+            .mvcc(result, events: [], revision: revision)
+        case (.noEvents, .mvcc(let result, _, let revision)): .mvcc(result, events: [], revision: revision)
         case (.lostV2Events, .event(let event)) where event.index % 10 == 0: .denied
-        case (.lostRevokes, .revisions(.success(.revoked), let events, let revision)):
-            .revisions(.success(.revoked(leases: [])), events: events, revision: revision)
-        case (.longLeases, .revisions(.success(.granted(let lease, let seconds)), let events, let revision)):
-            .revisions(.success(.granted(lease: lease, seconds: seconds * 1000)), events: events, revision: revision)
+        case (.lostRevokes, .mvcc(.success(.revoked), let events, let revision)):
+            .mvcc(.success(.revoked(leases: [])), events: events, revision: revision)
+        case (.longLeases, .mvcc(.success(.granted(let lease, let seconds)), let events, let revision)):
+            .mvcc(.success(.granted(lease: lease, seconds: seconds * 1000)), events: events, revision: revision)
         default: outcome
         }
     }

@@ -20,8 +20,8 @@ struct ProposerTests {
         guard case .proposal(let request) = token else { throw Unavailable.stopped }
         let results = zip([other, Proposer(member: MemberID(1), run: host.run)], Int64(7)...).map { proposer, revision in
             AppliedRequest(
-                EntryPayload(kind: .revisions, request: request, proposer: proposer), operation: nil,
-                outcome: .revisions(.success(.compacted), events: [], revision: revision))
+                EntryPayload(kind: .mvcc, request: request, proposer: proposer), operation: nil,
+                outcome: .mvcc(.success(.compacted), events: [], revision: revision))
         }
         let batch = AppliedBatch(
             upTo: LogPosition(index: 2, term: 1), newestTime: 0, keysIndex: 4, nanoseconds: 0, results: results,

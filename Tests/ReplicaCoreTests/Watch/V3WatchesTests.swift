@@ -65,7 +65,7 @@ struct V3WatchesTests {
 
     private func apply(_ revisions: ClosedRange<Int64>, compacted: Int64 = 5, deletions: [LargeDeletion] = []) {
         let outcomes = revisions.map {
-            AppliedOutcome.revisions(.success(.operation(.put(previous: nil))), events: [event($0)], revision: $0)
+            AppliedOutcome.mvcc(.success(.operation(.put(previous: nil))), events: [event($0)], revision: $0)
         }
         fixture.apply(outcomes, deletions: deletions, revisions: (revisions.upperBound, compacted))
     }

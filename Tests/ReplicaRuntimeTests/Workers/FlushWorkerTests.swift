@@ -22,7 +22,7 @@ struct FlushWorkerTests {
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }
         // The thread stalls before it handles the request, as behind a write to a full disk.
         try #require(unlink(data.stateDatabase + "-shm") == 0)
-        let thread = WorkerThread(name: "tree") { worker.run() }
+        let thread = WorkerThread(name: "flush") { worker.run() }
         try await eventually(seconds: 60) { completed.value == 1 }
         #expect(worker.isDiskFull)
 

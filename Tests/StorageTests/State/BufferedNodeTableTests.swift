@@ -79,7 +79,7 @@ struct BufferedNodeTableTests {
             case .expired(let events): #expect(events == expected, "\(context)")
             case .rejected(let rejection, let index):
                 #expect(expected.isEmpty && rejection == model.lastRejection && index == model.tree.index, "\(context)")
-            case .nothing, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions, .denied:
+            case .nothing, .membership, .membershipRejected, .v2Auth, .v2AuthRejected, .v3Auth, .mvcc, .denied:
                 Issue.record("\(context)")
             }
             switch Int.random(in: 0..<24, using: &source.generator) {

@@ -40,7 +40,7 @@ private final class Twins {
         try both { fixture in
             fixture.stateMachine.wantsPrevious = wantsPrevious
             let outcome = try fixture.stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
-            guard case .revisions(let result, let events, let revision) = outcome else { throw StorageError.failed("\(outcome)") }
+            guard case .mvcc(let result, let events, let revision) = outcome else { throw StorageError.failed("\(outcome)") }
             try #require(result == expected.outcome && revision == model.current, "\(command)")
             let deletions = fixture.stateMachine.largeDeletions
             #expect(deletions.reduce(events.count) { $0 + Int($1.count) } == expected.events.count)

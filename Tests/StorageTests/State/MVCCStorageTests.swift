@@ -28,7 +28,7 @@ final class MVCCFixture {
         let outcome = try stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
         next += 1
         let expected = model.apply(command, wantsPrevious: wantsPrevious)
-        guard case .revisions(let result, let events, let revision) = outcome else {
+        guard case .mvcc(let result, let events, let revision) = outcome else {
             Issue.record("\(outcome)")
             return
         }

@@ -12,11 +12,11 @@ package enum AppliedOutcome: Sendable {
     case membership(MembershipChange)
     /// The change was rejected, identically on every member.
     case membershipRejected(MembershipChange, MembershipError)
-    case access(V2AuthOutcome)
-    case accessRejected(V2AuthError)
+    case v2Auth(V2AuthOutcome)
+    case v2AuthRejected(V2AuthError)
     /// An MVCC command: its response, its events, and the store's revision afterwards.
-    case revisions(Result<MVCCOutcome, MVCCError>, events: [MVCCEvent], revision: Int64)
-    case rangeAccess(Result<V3AuthOutcome, V3AuthError>)
+    case mvcc(Result<MVCCOutcome, MVCCError>, events: [MVCCEvent], revision: Int64)
+    case v3Auth(Result<V3AuthOutcome, V3AuthError>)
     /// The user no longer had permission when the entry was applied.
     case denied
 }

@@ -18,7 +18,7 @@ package enum ApplyKind: Int, CaseIterable, Sendable {
             case .expire?: self = .v2Sync
             case nil: return nil
             }
-        case .revisions?:
+        case .mvcc?:
             switch MVCCCodec.Kind(rawValue: payload.operation) {
             case .put?: self = .put
             case .delete?: self = .deleteRange
@@ -29,7 +29,7 @@ package enum ApplyKind: Int, CaseIterable, Sendable {
             case .checkpoint?: self = .leaseCheckpoint
             case .range?, .forget?, nil: return nil
             }
-        case .rangeAccess?:
+        case .v3Auth?:
             switch V3AuthCodec.Operation(rawValue: payload.operation) {
             case .addUser?: self = .authUserAdd
             case .changePassword?: self = .authUserChangePassword
@@ -45,7 +45,7 @@ package enum ApplyKind: Int, CaseIterable, Sendable {
             case .logIn?: self = .authenticate
             case nil: return nil
             }
-        case .empty?, .clock?, .membership?, .access?, nil: return nil
+        case .empty?, .clock?, .membership?, .v2Auth?, nil: return nil
         }
     }
 

@@ -83,7 +83,7 @@ package struct AccessPolicy: Equatable, Sendable {
     /// Whether a proposal is an anonymous write to closed keys. A lagging follower forwards such writes until it has applied the
     /// switch, so the leader checks them again. Apply cannot do this: `openKeys` is not replicated.
     package func rejectsForwarded(_ payload: EntryPayload, in state: V2AuthStore) -> Bool {
-        let api: API? = payload.kind == EntryKind.keys.rawValue ? .v2 : payload.kind == EntryKind.revisions.rawValue ? .v3 : nil
+        let api: API? = payload.kind == EntryKind.keys.rawValue ? .v2 : payload.kind == EntryKind.mvcc.rawValue ? .v3 : nil
         guard let api, !allows(.keys(api), in: state) else { return false }
         // The cluster's own entries, such as expiry, have no client.
         return !payload.client.isEmpty && Requester(payload.client).user == nil

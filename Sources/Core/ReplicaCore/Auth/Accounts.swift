@@ -28,8 +28,8 @@ package final class Accounts: ReplicaComponent {
             V2AuthCodec.encode(command, time: time, client: client, request: request)
         } outcome: { outcome in
             switch outcome {
-            case .access(let outcome): .done(outcome)
-            case .accessRejected(let error): .refused(error)
+            case .v2Auth(let outcome): .done(outcome)
+            case .v2AuthRejected(let error): .refused(error)
             default: nil
             }
         }
@@ -40,8 +40,8 @@ package final class Accounts: ReplicaComponent {
             V3AuthCodec.encode(command, time: time, client: client, request: request)
         } outcome: { outcome in
             switch outcome {
-            case .rangeAccess(.success(let outcome)): .done(outcome)
-            case .rangeAccess(.failure(let error)): .refused(error)
+            case .v3Auth(.success(let outcome)): .done(outcome)
+            case .v3Auth(.failure(let error)): .refused(error)
             default: nil
             }
         }
@@ -70,7 +70,7 @@ package final class Accounts: ReplicaComponent {
         if let store = batch.authStore { update(store) }
         // Logins go through the log, so every member learns of them.
         for index in batch.results.indices {
-            guard case .rangeAccess(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
+            guard case .v3Auth(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
             let now = timers.monotonic
             tokens.withValue { $0.add(user, digest: digest, version: version, at: now) }
         }

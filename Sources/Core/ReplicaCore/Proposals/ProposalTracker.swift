@@ -174,16 +174,16 @@ struct ProposalTracker {
                 case .event(let event): .applied(event)
                 case .rejected(let error, let index): .refused(error, index: index)
                 case .denied: .denied
-                case .revisions(.failure(.noSpace), _, _): .unavailable(.quotaExceeded)
-                case .nothing, .expired, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess, .revisions:
+                case .mvcc(.failure(.noSpace), _, _): .unavailable(.quotaExceeded)
+                case .nothing, .expired, .membership, .membershipRejected, .v2Auth, .v2AuthRejected, .v3Auth, .mvcc:
                     .unavailable(.stopped)
                 }
             return .proposal(Reply(completion, result, timing))
         case .v3(let completion):
             let result: MVCCResult<MVCCOutcome> =
                 switch outcome {
-                case .revisions(.success(let outcome), _, let revision): .done(outcome, revision: revision)
-                case .revisions(.failure(let error), _, let revision): .refused(error, revision: revision)
+                case .mvcc(.success(let outcome), _, let revision): .done(outcome, revision: revision)
+                case .mvcc(.failure(let error), _, let revision): .refused(error, revision: revision)
                 case .denied: .denied
                 default: .unavailable(.stopped)
                 }

@@ -58,7 +58,7 @@ package struct ReadCache {
             switch batch.results[position].outcome {
             case .event(let event): apply(event)
             case .expired(let events): for event in events { apply(event) }
-            case .nothing, .revisions, .rejected, .membership, .membershipRejected, .access, .accessRejected, .rangeAccess,
+            case .nothing, .mvcc, .rejected, .membership, .membershipRejected, .v2Auth, .v2AuthRejected, .v3Auth,
                 .denied:
                 break
             }

@@ -18,7 +18,7 @@ final class NodeMetrics {
         for index in batch.results.indices {
             switch batch.results[index].outcome {
             case .expired(let events): store.expires += UInt64(events.count)
-            case .revisions(.success(let outcome), let events, _):
+            case .mvcc(.success(let outcome), let events, _):
                 count(outcome)
                 for position in events.indices where !events[position].isDeletion {
                     counters.mvcc.putBytes &+= UInt64(events[position].state.key.count + events[position].state.value.count)
@@ -105,10 +105,10 @@ extension AppliedOutcome {
     /// As etcd counts it, for which compacting a revision twice is no failure.
     fileprivate var isSuccess: Bool {
         switch self {
-        case .nothing, .event, .expired, .membership, .access, .revisions(.success, _, _), .revisions(.failure(.compacted), _, _),
-            .rangeAccess(.success):
+        case .nothing, .event, .expired, .membership, .v2Auth, .mvcc(.success, _, _), .mvcc(.failure(.compacted), _, _),
+            .v3Auth(.success):
             true
-        case .rejected, .membershipRejected, .accessRejected, .revisions(.failure, _, _), .rangeAccess(.failure), .denied: false
+        case .rejected, .membershipRejected, .v2AuthRejected, .mvcc(.failure, _, _), .v3Auth(.failure), .denied: false
         }
     }
 }

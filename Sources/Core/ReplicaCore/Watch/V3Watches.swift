@@ -119,7 +119,7 @@ package final class V3Watches: ReplicaComponent {
         }
         var pending: [MVCCEvent] = []
         for index in batch.results.indices {
-            guard case .revisions(_, let events, _) = batch.results[index].outcome else { continue }
+            guard case .mvcc(_, let events, _) = batch.results[index].outcome else { continue }
             let deletions = batch.results[index].largeDeletions
             if let last = pending.last, !deletions.isEmpty || pending.count + events.count > Self.eventsPerJob {
                 dispatch(pending, upTo: last.state.modified)

@@ -152,7 +152,7 @@ package final class ClientRouter: HTTPResponder {
         _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
         on exchange: HTTPExchange
     ) {
-        if replica?.isQuarantined == true, !Quarantine.allows(route) {
+        if replica?.isQuarantined == true, !QuarantinePolicy.allows(route) {
             return HTTPResponses.message(exchange, .serviceUnavailable, V2Error(.corrupt).cause)
         }
         switch route {

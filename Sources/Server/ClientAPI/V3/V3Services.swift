@@ -226,7 +226,7 @@ final class V3Services {
                     caller.trace.add(context.replica.takeTiming())
                     caller.complete(result, completion)
                 }
-                if context.replica.isQuarantined, !Quarantine.allows(path) { return counted(.failure(.corrupt)) }
+                if context.replica.isQuarantined, !QuarantinePolicy.allows(path) { return counted(.failure(.corrupt)) }
                 if context.cluster.isLearner, !Self.isAllowedOnLearner(path, message) {
                     return counted(.failure(.notForLearners(caller)))
                 }

@@ -89,9 +89,10 @@ final class DirectoryFiles: ReplicaFiles {
             let frozen = freezer.freeze(cancellation)
             if frozen == nil { archiveWorker?.makeRoomForCopy() }
             let copy = try WritePacer.run { () throws(StorageError) in
- try PreparedCopy(
-                purpose, of: database, frozen: frozen, identity: identity, at: path, lock: fileLock, cancellation: cancellation)
-}
+                try PreparedCopy(
+                    purpose, of: database, frozen: frozen, identity: identity, at: path, lock: fileLock,
+                    cancellation: cancellation)
+            }
             return (try copy.open(), copy.manifest)
         } completion: { [self] result in
             if case .failure(let error) = result { handle(error) }

@@ -45,7 +45,7 @@ final class ReplicaThreads: Sendable {
         let log = LogWriter(
             store: opened.log, directory: directory.path, eraser: logEraser, applyWorker: applyWorker, mailbox: mailbox,
             logEvent: logEvent, fail: fail)
-        flushThread = WorkerThread(name: "tree") { flushWorker.run() }
+        flushThread = WorkerThread(name: "flush") { flushWorker.run() }
         applyThread = WorkerThread(name: "apply") { applyWorker.run() }
         logThread = WorkerThread(name: "log") { log.run() }
         let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)

@@ -18,7 +18,7 @@ struct Healer {
     private var marker: DamageMarker { DamageMarker(in: directory) }
 
     /// How long to wait for a peer, for example after a power failure of the whole cluster.
-    private static let patience = Duration.seconds(Failpoint.limit("ETCLITE_HEAL_SECONDS", otherwise: 30))
+    private static let maxWait = Duration.seconds(Failpoint.limit("ETCLITE_HEAL_SECONDS", otherwise: 30))
 
     /// Runs `open`, which opens the stores of an existing member, and heals first if that is necessary.
     func healing<Service>(_ open: () throws(StorageError) -> Service) throws -> Service {
@@ -67,7 +67,7 @@ struct Healer {
         }
         var search = ReplacementSearch(repair, peers: peerURLs, client: client, replica: replica)
         // The log and the history of a diverged member could lead to the same wrong state.
-        let found = try search.run(mayRebuild: !marker.isDiverged, patience: Self.patience)
+        let found = try search.run(mayRebuild: !marker.isDiverged, maxWait: Self.maxWait)
         guard let found else { return search.obstacles }
         try repair.install(found.replacement, reason: reason)
         log.notice("healed from \(found.source); the replaced files are in \(marker.keptPath) until you remove it")

@@ -27,10 +27,10 @@ struct ReplacementSearch {
     }
 
     /// - Throws: `CancellationError` when a shutdown signal arrives.
-    mutating func run(mayRebuild: Bool, patience: Duration) throws -> Found? {
+    mutating func run(mayRebuild: Bool, maxWait: Duration) throws -> Found? {
         if let found = try askPeers() { return found }
         if mayRebuild, let found = try rebuild() { return found }
-        while !peers.isEmpty, .now < waitingSince + patience {
+        while !peers.isEmpty, .now < waitingSince + maxWait {
             try client.pause(milliseconds: pauseMilliseconds)
             if let found = try askPeers() { return found }
         }

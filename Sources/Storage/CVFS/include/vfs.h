@@ -106,7 +106,7 @@ void etclite_wal_keep_locks(struct sqlite3 *db, int on);
 
 /* Buffers all frames of a transaction and writes them at once, at the following sync. For a connection that syncs at each
  * commit. A write error is then reported by the sync. */
-void etclite_wal_gather(struct sqlite3 *db);
+void etclite_wal_coalesce(struct sqlite3 *db);
 
 /* Fields of the WAL index header (sqlite.org/walformat.html#the_wal_index_header). */
 struct etclite_wal_index {
@@ -131,7 +131,7 @@ int etclite_wal_commit_pages(struct sqlite3 *db, const uint32_t *numbers, const 
 int etclite_wal_sync(struct sqlite3 *db);
 
 /* Makes the next checkpoint coalesce writes of adjacent pages, unless a reader blocks it. */
-void etclite_wal_gather_pages(struct sqlite3 *db);
+void etclite_wal_coalesce_pages(struct sqlite3 *db);
 
 /* Call after that checkpoint. Returns the bytes that are buffered but not written. A failed checkpoint may leave some, which
  * the next one copies again; a successful one must not. */

@@ -12,8 +12,8 @@ package enum EntryOutcome: UInt8, Sendable {
 
     package init(_ outcome: AppliedOutcome) {
         switch outcome {
-        case .revisions(.success(.operation(.txn(succeeded: false, _))), _, _): self = .comparisonFailed
-        case .rejected, .membershipRejected, .accessRejected, .revisions(.failure, _, _), .rangeAccess(.failure): self = .rejected
+        case .mvcc(.success(.operation(.txn(succeeded: false, _))), _, _): self = .comparisonFailed
+        case .rejected, .membershipRejected, .v2AuthRejected, .mvcc(.failure, _, _), .v3Auth(.failure): self = .rejected
         case .denied: self = .denied
         default: self = .applied
         }
@@ -73,7 +73,7 @@ struct Recording: Sendable {
         switch outcome {
         case .event(let event): event.isRefresh ? .refresh : ChangeAction(event.action)
         case .expired: .expire
-        case .revisions(.success(.revoked), _, _):
+        case .mvcc(.success(.revoked), _, _):
             if case .revoke(_, isExpiry: true) = MVCCCodec.decode(entry.payload) { .expire } else { .revoke }
         default: .delete
         }

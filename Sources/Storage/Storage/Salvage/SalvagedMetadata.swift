@@ -41,12 +41,12 @@ struct SalvagedMetadata {
     /// Repeats an entry that took effect.
     mutating func apply(_ payload: EntryPayload) {
         switch EntryKind(rawValue: payload.kind) {
-        case .access: if let command = V2AuthCodec.decode(payload) { _ = access.apply(command) }
+        case .v2Auth: if let command = V2AuthCodec.decode(payload) { _ = access.apply(command) }
         case .clock: ttlClockOffset = ClockCodec.decode(payload)?.ttlClockOffset ?? ttlClockOffset
-        case .rangeAccess: if let command = V3AuthCodec.decode(payload) { _ = access.v3.apply(command) }
+        case .v3Auth: if let command = V3AuthCodec.decode(payload) { _ = access.v3.apply(command) }
         case .membership:
             if let change = MembershipCodec.decode(payload) { members = MembershipRules.applying(change, to: members) }
-        case .revisions: applyLeaseChange(payload)
+        case .mvcc: applyLeaseChange(payload)
         case .empty, .keys, nil: break
         }
     }

@@ -274,9 +274,9 @@ package final class StateSalvage {
                 for lease in leases { try keys.markOutdated(lease: lease) }
             }
             switch EntryKind(rawValue: payload.kind) {
-            case .keys, .revisions: writes += 1
-            case .access: authChanges += 1
-            case .rangeAccess: if case .logIn = V3AuthCodec.decode(payload) {} else { authChanges += 1 }
+            case .keys, .mvcc: writes += 1
+            case .v2Auth: authChanges += 1
+            case .v3Auth: if case .logIn = V3AuthCodec.decode(payload) {} else { authChanges += 1 }
             case .empty, .membership, .clock, nil: break
             }
         }

@@ -17,7 +17,7 @@ package struct AppliedBatchBuilder {
     package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0) {
         switch outcome {
         case .membership: members = machine.members
-        case .access, .rangeAccess(.success(.done)): authStore = machine.access
+        case .v2Auth, .v3Auth(.success(.done)): authStore = machine.access
         default: break
         }
         let isKeys = entry.payload.kind == EntryKind.keys.rawValue

@@ -102,13 +102,13 @@ package final class StateMachine {
         switch EntryKind(rawValue: entry.payload.kind) {
         case .empty:
             let rejection = AlarmRejection.rejection(of: entry.payload)
-            outcome = rejection.map { .revisions(.failure($0), events: [], revision: mvccStore.current) } ?? .nothing
+            outcome = rejection.map { .mvcc(.failure($0), events: [], revision: mvccStore.current) } ?? .nothing
         case .clock: outcome = try applyClockStep(entry)
         case .keys: outcome = try applyKeys(entry)
         case .membership: outcome = try applyMembership(entry)
-        case .access: outcome = try applyAccess(entry)
-        case .revisions: outcome = try applyRevisions(entry)
-        case .rangeAccess: outcome = try applyRangeAccess(entry)
+        case .v2Auth: outcome = try applyV2Auth(entry)
+        case .mvcc: outcome = try applyMVCC(entry)
+        case .v3Auth: outcome = try applyV3Auth(entry)
         case nil:
             throw .rejected("log index \(entry.index) has entry kind \(entry.payload.kind), which this version does not support")
         }
@@ -183,7 +183,7 @@ package final class StateMachine {
         }
     }
 
-    private func applyRevisions(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+    private func applyMVCC(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = MVCCCodec.decode(entry.payload) else {
             throw .rejected("log index \(entry.index) is a revisions entry in a format that this version does not support")
         }
@@ -197,7 +197,7 @@ package final class StateMachine {
         let applied = try mvccStore.apply(
             command, wantsPrevious: wantsPrevious, wantsRanges: isLocal, maxResponseBytes: maxResponseBytes)
         largeDeletions = applied.largeDeletions
-        return .revisions(applied.outcome, events: applied.events, revision: mvccStore.current)
+        return .mvcc(applied.outcome, events: applied.events, revision: mvccStore.current)
     }
 
     private func applyMembership(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
@@ -229,7 +229,7 @@ package final class StateMachine {
         tree.table.append(event, oldest: history.oldest)
     }
 
-    private func applyAccess(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+    private func applyV2Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = V2AuthCodec.decode(entry.payload) else {
             throw .rejected("log index \(entry.index) is an access entry in a format that this version does not support")
         }
@@ -240,8 +240,8 @@ package final class StateMachine {
         switch access.apply(command) {
         case .success(let outcome):
             if access != before { bufferAuthChange() }
-            return .access(outcome)
-        case .failure(let rejection): return .accessRejected(rejection)
+            return .v2Auth(outcome)
+        case .failure(let rejection): return .v2AuthRejected(rejection)
         }
     }
 
@@ -250,17 +250,17 @@ package final class StateMachine {
         sampler.invalidateAuthSum()
     }
 
-    private func applyRangeAccess(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
+    private func applyV3Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = V3AuthCodec.decode(entry.payload) else {
             throw .rejected("log index \(entry.index) is a rangeAccess entry in a format that this version does not support")
         }
         // A client that is logging in is not authenticated yet.
-        if case .logIn = command { return .rangeAccess(access.v3.apply(command)) }
+        if case .logIn = command { return .v3Auth(access.v3.apply(command)) }
         guard access.v3.isRoot(Requester(entry.payload.client).user) else { return .denied }
         let before = access.v3
         let result = access.v3.apply(command)
         if access.v3 != before { bufferAuthChange() }
-        return .rangeAccess(result)
+        return .v3Auth(result)
     }
 
     private func isAllowed(_ command: MVCCCommand, _ payload: EntryPayload) throws(StorageError) -> Bool {

@@ -63,10 +63,10 @@ extension FullVerification {
             return command.path.isClean ? nil : "its path is not clean: \(command.path.text)"
         case .membership:
             return MembershipCodec.decode(payload) == nil ? "a membership entry in an unknown format" : nil
-        case .access: return V2AuthCodec.decode(payload) == nil ? "an access entry in an unknown format" : nil
-        case .revisions: return MVCCCodec.decode(payload) == nil ? "a revisions entry in an unknown format" : nil
+        case .v2Auth: return V2AuthCodec.decode(payload) == nil ? "an access entry in an unknown format" : nil
+        case .mvcc: return MVCCCodec.decode(payload) == nil ? "a revisions entry in an unknown format" : nil
         case .clock: return ClockCodec.decode(payload) == nil ? "a clock entry in an unknown format" : nil
-        case .rangeAccess: return V3AuthCodec.decode(payload) == nil ? "a rangeAccess entry in an unknown format" : nil
+        case .v3Auth: return V3AuthCodec.decode(payload) == nil ? "a rangeAccess entry in an unknown format" : nil
         case nil: return "unknown entry kind \(payload.kind)"
         }
     }

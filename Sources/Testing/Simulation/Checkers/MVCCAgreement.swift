@@ -42,13 +42,13 @@ package struct MVCCAgreement {
         _ entry: LogEntry, _ outcome: AppliedOutcome, largeDeletions: [LargeDeletion] = [], withPrevious: Bool,
         by member: MemberID
     ) throws(Violation) {
-        guard entry.payload.kind == EntryKind.revisions.rawValue, let command = MVCCCodec.decode(entry.payload) else { return }
+        guard entry.payload.kind == EntryKind.mvcc.rawValue, let command = MVCCCodec.decode(entry.payload) else { return }
         if expectations[entry.index] == nil {
             let applied = model.apply(command, wantsPrevious: true)
             expectations[entry.index] = Expectation(outcome: applied.outcome, events: applied.events, revision: model.current)
             history += applied.events
         }
-        guard let expectation = expectations[entry.index], case .revisions(let result, let events, let revision) = outcome,
+        guard let expectation = expectations[entry.index], case .mvcc(let result, let events, let revision) = outcome,
             result == expectation.outcome,
             revision == expectation.revision,
             Self.agree(events, largeDeletions, with: expectation.events, withPrevious: withPrevious)
@@ -77,7 +77,7 @@ package struct MVCCAgreement {
     /// The hash of the keys that the entry at `index` has deleted without an event in `outcome`.
     func hashOfOmittedDeletions(at index: Index, _ outcome: AppliedOutcome) -> StateHash {
         var hash = StateHash()
-        guard case .revisions(_, let events, _) = outcome else { return hash }
+        guard case .mvcc(_, let events, _) = outcome else { return hash }
         for state in Self.split(expectations[index]?.events ?? [], by: events).omitted.compactMap(\.previous) {
             hash.add(
                 key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,

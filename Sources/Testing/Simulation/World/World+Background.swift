@@ -30,11 +30,11 @@ extension World {
         lastObserved = entry.index
         switch outcome {
         case .event(let event): checks.v2Events.applied(event)
-        case .revisions(.success(.granted(let lease, let seconds)), _, _):
+        case .mvcc(.success(.granted(let lease, let seconds)), _, _):
             count("leases granted")
             traceEvent("lease \(lease) is granted for \(seconds) s at index \(entry.index)")
             checks.leases.granted(lease, seconds: seconds, at: now)
-        case .revisions(.success(.revoked(let leases)), let events, _):
+        case .mvcc(.success(.revoked(let leases)), let events, _):
             guard case .revoke(_, let isExpiry) = MVCCCodec.decode(entry.payload) else { return }
             if !events.isEmpty || hasLargeDeletions { count("leases ended with keys") }
             for lease in leases {
@@ -42,7 +42,7 @@ extension World {
                 traceEvent("lease \(lease) \(isExpiry ? "expires" : "is revoked") at index \(entry.index)")
                 checks.check { () throws(Violation) in try checks.leases.ended(lease, isExpiry: isExpiry, at: now) }
             }
-        case .revisions(.success(.checkpointed), _, _): count("lease checkpoints")
+        case .mvcc(.success(.checkpointed), _, _): count("lease checkpoints")
         default: break
         }
     }

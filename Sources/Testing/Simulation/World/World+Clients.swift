@@ -162,7 +162,7 @@ extension World {
         switch outcome {
         case .event: clientOutcome = .done
         case .rejected: clientOutcome = .refused
-        case .revisions(let result, _, _): clientOutcome = World.outcome(of: result)
+        case .mvcc(let result, _, _): clientOutcome = World.outcome(of: result)
         default: clientOutcome = nil
         }
         if let clientOutcome { workload.tookEffect(entry.payload.request, clientOutcome, at: now) }

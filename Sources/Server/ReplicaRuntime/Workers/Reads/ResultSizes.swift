@@ -18,7 +18,7 @@ extension LoopMessage {
 extension AppliedOutcome {
     /// The approximate memory of the ranges and previous states that it reports to a client.
     var responseBytes: Int {
-        if case .revisions(.success(.operation(let result)), _, _) = self { result.bytes } else { 0 }
+        if case .mvcc(.success(.operation(let result)), _, _) = self { result.bytes } else { 0 }
     }
 }
 

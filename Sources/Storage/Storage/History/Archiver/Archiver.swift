@@ -149,10 +149,10 @@ package final class Archiver {
 
     private func shipping(at now: Int64) -> (HistoryItem) -> HistoryContents.Shipping {
         let peerWait = shippers.contains(where: \.hasPeers) ? settings.maxPeerWait : 0
-        let patience = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
+        let maxWait = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
         return { [shippers] item in
             let waiting = shippers.filter { $0.progress.lacks(item) }
-            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > patience ? .overdue : .due
+            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > maxWait ? .overdue : .due
         }
     }
 

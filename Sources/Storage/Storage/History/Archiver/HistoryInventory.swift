@@ -15,7 +15,7 @@ struct HistoryInventory {
     /// The directory is listed only to notice what other programs have removed.
     private static let listingInterval = 30 * HistorySettings.second
     /// Archiving waits for an unread file, so one that stays locked or unreadable is given up after this time.
-    private static let patience = 60 * HistorySettings.second
+    private static let maxWait = 60 * HistorySettings.second
 
     private let writer: HistoryWriter
     private let cluster: MemberID
@@ -108,7 +108,7 @@ struct HistoryInventory {
                 if wasOpen { report(.segmentClosed(item.file)) }
             }
         } catch {
-            if !error.isCorruption, time.monotonic - found.foundAt < Self.patience {
+            if !error.isCorruption, time.monotonic - found.foundAt < Self.maxWait {
                 found.notBefore = time.monotonic + HistorySettings.second
                 return found
             }

@@ -2,7 +2,7 @@ import ReplicaCore
 
 /// The requests that a member still serves after its state has diverged from the others': those that an operator needs for
 /// diagnosis.
-enum Quarantine {
+enum QuarantinePolicy {
     private static let methods = [
         "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm", "/etcdserverpb.Cluster/MemberList",
     ]
