@@ -35,6 +35,20 @@ struct PruningTests {
         try expectPrunedAndRestorable(keys: write(["--archive-retention", "2s"]) { $0.log.contains("pruned ") })
     }
 
+    @Test func oldCopyOfTheDirectoryIsDetectedAfterPruning() throws {
+        let flags = ["--archive-retention", "2s"]
+        _ = try write(flags) { _ in !timeline.closed.isEmpty }
+        let early = timeline.closed.count
+        try FileManager.default.copyItem(atPath: testDir("data"), toPath: testDir("old"))
+        var seen = Set<String>()
+        _ = try write(flags) { _ in
+            seen.formUnion(timeline.closed)
+            return seen.subtracting(timeline.closed).count > early + 4
+        }
+        let old = try Server(testDir("old"), flags: ["--archive-dir", archive, "--archive-interval", "1s"] + flags)
+        #expect(eventually { old.log.contains("has a different history") }, "\(old.log)")
+    }
+
     @Test func dryRunChangesNothingAndKilledPruneIsContinued() throws {
         let keys = try write(["--history-retention", "2s"]) { _ in timeline.bases.count >= 5 }
         let (arguments, before) = (["prune", archive, "--retention", "1s"], Files.names(timeline.path))

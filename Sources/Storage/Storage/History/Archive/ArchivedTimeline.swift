@@ -1,4 +1,5 @@
 import History
+import Raft
 
 /// One timeline of an archive, as listed at one moment. It chooses files by their names, and opens as few as it can.
 ///
@@ -123,6 +124,7 @@ package final class ArchivedTimeline {
     /// The extent according to the names. Only the files at the ends of each window and at its first base snapshot are opened.
     package func outline() throws(StorageError) -> any HistoryExtent {
         if let whole { return whole }
+        try checkOverlaps()
         while true {
             let known = failures.count
             var outline = Outline(path: path)
@@ -142,6 +144,18 @@ package final class ArchivedTimeline {
             (outline.timeline, outline.unreadable) = (timeline, unreadable(among: listed))
             if failures.count == known { return outline }
         }
+    }
+
+    /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline differently.
+    /// The highest index then need not be the newest state, so the last overlaps are checked.
+    private func checkOverlaps() throws(StorageError) {
+        var (ends, overlaps) = ([MemberID: UInt64](), [UInt64]())
+        for file in files where !file.isBase {
+            let end = ends[file.member] ?? 0
+            if file.start < end { overlaps.append(min(end, file.end)) }
+            ends[file.member] = max(end, file.end)
+        }
+        for index in overlaps.suffix(8) { _ = try open(index...index, withBases: false) }
     }
 
     /// Opens the files that have a state in `range`, and checks that they form one history.

@@ -26,6 +26,8 @@ struct Delivery: Sendable {
     let archive: String?
     /// See `ArchivePeers.substitutes`.
     let substitutes: [HistoryFile]
+    /// The last entry that this member has had. A segment of its own beyond that is from another history.
+    var lastIndex = UInt64.max
 
     private var archived: HistoryFile { item.file.compressed }
 
@@ -63,6 +65,10 @@ struct Delivery: Sendable {
         if tail?.timeline != timeline || !hasExpected(files) {
             files = HistoryFile.all(named: try FileOperations.list(directory))
             guard hasExpected(files) else { return .filesMissing(directory: directory) }
+            // Pruning may have left no overlapping file to compare with.
+            if !item.file.isBase, let ahead = files.last(where: { !$0.isBase && $0.member == item.file.member && $0.end > lastIndex }) {
+                throw conflict(with: directory + "/" + ahead.name)
+            }
         }
         let found = substitutes.allSatisfy(exists) ? substitutes : []
         if found.isEmpty {

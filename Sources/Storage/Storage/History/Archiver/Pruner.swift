@@ -26,7 +26,9 @@ struct Pruner {
             }
             if let result = choosing?.result {
                 choosing = nil
-                startRemoving(try result.get())
+                // A base that this member has not reached may belong to a history that it has left.
+                let pruning = try result.get()
+                if pruning.kept?.index ?? 0 <= max(progress.end, progress.base) { startRemoving(pruning) }
             }
         } catch {
             failures += 1

@@ -25,6 +25,7 @@ final class Shipper {
     /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
     private var receipts: [ArchiveReport.Receipt] = []
     private var tail: Delivery.Tail?
+    private var logEndAtStart: UInt64 = 0
     /// False while a shutdown or a `forget` waits for the archive.
     var mayWaitForPeers = true
     private(set) var progress = ArchiveProgress()
@@ -75,6 +76,7 @@ final class Shipper {
 
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
     func load(logEnd: UInt64, at now: Int64) {
+        logEndAtStart = logEnd
         let stored = ArchiveProgress(path: progressPath, key: progressKey)
         if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
         guard case .directory(let archive) = destination else { return }
@@ -214,7 +216,8 @@ final class Shipper {
             }
             let delivery = Delivery(
                 item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
-                archive: settings.archiveDirectory, substitutes: substitutes)
+                archive: settings.archiveDirectory, substitutes: substitutes,
+ lastIndex: max(logEndAtStart, contents.state.index, item.end))
             switch destination {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
