@@ -135,10 +135,12 @@ struct ErasureTests {
         #expect(try cluster.stopAndFindViolations() == [])
     }
 
-    @Test(arguments: [
+    static let failpoints = [
         "tree.erase.after-commit", "log.cut.after-commit", "log.erase.after-truncate", "log.erase.after-vacuum",
         "history.after-remove", "forget.before-record",
-    ])
+    ]
+
+    @Test(arguments: failpoints)
     func forgetContinuesAfterAKill(at failpoint: String) throws {
         let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": failpoint])
         try writeAndDeleteSecrets(server.port)

@@ -66,7 +66,9 @@ struct Delivery: Sendable {
             files = HistoryFile.all(named: try FileOperations.list(directory))
             guard hasExpected(files) else { return .filesMissing(directory: directory) }
             // Pruning may have left no overlapping file to compare with.
-            if !item.file.isBase, let ahead = files.last(where: { !$0.isBase && $0.member == item.file.member && $0.end > lastIndex }) {
+            if !item.file.isBase,
+                let ahead = files.last(where: { !$0.isBase && $0.member == item.file.member && $0.end > lastIndex })
+            {
                 throw conflict(with: directory + "/" + ahead.name)
             }
         }

@@ -217,7 +217,7 @@ final class Shipper {
             let delivery = Delivery(
                 item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
                 archive: settings.archiveDirectory, substitutes: substitutes,
- lastIndex: max(logEndAtStart, contents.state.index, item.end))
+                lastIndex: max(logEndAtStart, contents.state.index, item.end))
             switch destination {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
