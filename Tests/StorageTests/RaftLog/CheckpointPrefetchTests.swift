@@ -51,7 +51,7 @@ struct CheckpointPrefetchTests {
         try #require(pread(file, &byte, 1, off_t(Files.size(path) - 1)) == 1 && close(file) == 0)
         guard bytesRead > before else { try Test.cancel("needs a file system that counts disk reads") }
 
-        store = try LogStore(path)
+        store = try LogStore(path, checkpointBytes: 8 << 20)
         store.startPrefetching()
         try append(201...300, to: store)
         before = bytesRead

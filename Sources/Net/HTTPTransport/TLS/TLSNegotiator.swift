@@ -200,8 +200,10 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     /// Called once a second.
     func checkDeadline() {
         if let permit, let context {
-            let isWaitingForServer = !permit.isGranted || context.pipeline.syncOperations.isVerifyingCertificates
-            if isWaitingForServer { deadline += 1 } else { stalledSeconds += 1 }
+            let pipeline = context.pipeline.syncOperations
+            if !permit.isGranted || pipeline.isHandshakeSuspended { deadline += 1 }
+            // Otherwise padding would let a stalled client keep its permit.
+            if permit.isGranted, !pipeline.isVerifyingCertificates { stalledSeconds += 1 }
         }
         if listener.second > deadline || stalledSeconds > Self.maxStalledSeconds && listener.handshakePermits.hasWaiters {
             close()

@@ -71,9 +71,10 @@ final class HandshakeVerification: ChannelInboundHandler, RemovableChannelHandle
 }
 
 extension ChannelPipeline.SynchronousOperations {
-    /// Whether the handshake is suspended until this side has verified the other's certificates. The wait for a permit does
-    /// not count, or padding would let a stalled client keep its place in the listener.
+    /// Whether the handshake is suspended until this side has verified the other's certificates.
     package var isVerifyingCertificates: Bool { (try? handler(type: HandshakeGate.self))?.phase == .verifying }
+    /// Also true while a large handshake waits for its permit.
+    package var isHandshakeSuspended: Bool { (try? handler(type: HandshakeGate.self))?.isSuspended ?? false }
 }
 
 extension ChannelHandlerContext {
