@@ -152,13 +152,15 @@ struct SimulatedDiskTests {
         #expect(try file.text("PRAGMA integrity_check") == "ok")
     }
 
-    @Test("Commits to the state database are synced incrementally, even in a new file: at most about 1 MiB is unsynced")
+    @Test("Paced commits to the state database are synced incrementally, even in a new file: at most about 1 MiB is unsynced")
     func stateDatabaseSyncsIncrementally() throws {
         let disk = SimulatedDisk(seed: 1)
         let path = volume + "/test.db"
         let writer = try Connection(path, as: .stateWriter)
         try writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value BLOB)")
-        for row in 1...100 { try writer.execute("INSERT INTO t VALUES (\(row), randomblob(50000))") }
+        try ThreadPacing.run(pause: {}) {
+            for row in 1...100 { try writer.execute("INSERT INTO t VALUES (\(row), randomblob(50000))") }
+        }
         disk.crash(volume, seed: 1, keep: .nothing)
         let rows = try Connection(path, as: .stateWriter).integer("SELECT count(*) FROM t") ?? 0
         #expect((75..<100).contains(rows), "\(rows)")
