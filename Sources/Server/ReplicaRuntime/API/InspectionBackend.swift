@@ -34,7 +34,8 @@ package final class Inspection {
     /// Reads the files of a member that is not running, for tests of the queries.
     package convenience init(of directory: DataDirectory, fail: @escaping @Sendable (StorageError) -> Never) {
         let worker = InspectionWorker(directory, isRecording: true, fileLock: StateFileLock(), fail: fail)
-        self.init(worker, flushed: nil, cancellation: CancellationToken())
+        let stored = try? Inspection(worker, flushed: nil, cancellation: CancellationToken()).current()
+        self.init(worker, flushed: stored, cancellation: CancellationToken())
     }
 
     package var isRecording: Bool { worker.isRecording }
