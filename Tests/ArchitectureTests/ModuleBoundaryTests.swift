@@ -7,9 +7,10 @@ private enum Boundaries {
 
     /// Modules that may not even import the C library.
     static let pure: [String: Set<String>] = [
-        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "History": ["MVCC"], "MVCC": [],
+        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "History": ["MVCC"], "MVCC": [], "Members": ["Raft"],
         "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"],
-        "ReplicaCore": ["Raft", "V2Store", "MVCC", "Auth", "Codec"],
+        "Replication": ["Raft", "Codec"],
+        "ReplicaCore": ["Replication", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
     ]
 
     static let modules: [String: Set<String>] = pure.merging(
@@ -18,7 +19,8 @@ private enum Boundaries {
             "SQLite": ["CSQLite", "CVFS"], "CZstd": [],
             "Storage": ["CZstd", "History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
             "ReplicaRuntime": [
-                "History", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+                "History", "Replication", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth",
+                "Codec",
             ],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
             "HTTPTransport": ["CResolver", "TLS"],
@@ -26,18 +28,29 @@ private enum Boundaries {
             "Discovery": ["CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec"],
             "Proxy": ["HTTPTransport", "TLS"],
             "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
+            "APICommon": [
+                "Auth", "Bcrypt", "Codec", "HTTPTransport", "History", "InspectProto", "MVCC", "ReplicaCore", "ReplicaRuntime",
+            ],
+            "V2API": ["APICommon", "Auth", "Codec", "HTTPTransport", "ReplicaCore", "ReplicaRuntime", "V2Store"],
+            "V3API": [
+                "APICommon", "Auth", "Bcrypt", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "MVCC", "ReplicaCore",
+                "ReplicaRuntime",
+            ],
             "ClientAPI": [
-                "History", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "EtcdProto", "V2Store", "MVCC",
-                "Auth", "InspectProto", "Bcrypt", "Codec",
+                "APICommon", "Auth", "Codec", "GRPCTransport", "HTTPTransport", "History", "InspectProto", "MVCC", "ReplicaCore",
+                "ReplicaRuntime", "V2API", "V2Store", "V3API",
             ],
             "InspectProto": ["History", "MVCC"],
             "CCrypt": [], "Bcrypt": ["CCrypt"],
             "Server": [
-                "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "ReplicaCore", "ReplicaRuntime", "PeerTransport",
+                "APICommon", "V3API", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication", "ReplicaCore",
+                "ReplicaRuntime", "PeerTransport",
                 "HTTPTransport", "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
             ],
             "CSimulatedDisk": ["CSQLite"],
-            "Simulation": ["History", "CSimulatedDisk", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "Simulation": [
+                "History", "CSimulatedDisk", "Replication", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+            ],
             "Recovery": [
                 "History", "Presentation", "Storage", "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth",
                 "Codec",
@@ -57,16 +70,19 @@ private enum Boundaries {
     /// Modules that may also import `GoCompat`.
     static let goCompatUsers: Set<String> = [
         "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl", "Presentation",
-        "InspectProto",
+        "InspectProto", "APICommon", "V2API", "V3API",
     ]
 
     /// Modules that may also import `Background`, and so start threads.
-    static let backgroundUsers: Set<String> = ["TLS", "HTTPTransport", "PeerTransport", "ReplicaRuntime", "ClientAPI", "Server"]
+    static let backgroundUsers: Set<String> = [
+        "TLS", "HTTPTransport", "PeerTransport", "ReplicaRuntime", "APICommon", "V2API", "V3API", "ClientAPI", "Server",
+    ]
 
     /// Imports from outside the package.
     static let outside: [String: Set<String>] = [
         "GoCompat": system.union(["FoundationEssentials"]), "Bcrypt": ["Crypto"], "Background": network.union(system),
-        "ReplicaCore": ["HeapModule"], "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
+        "Replication": ["HeapModule"], "ReplicaCore": ["HeapModule"],
+        "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
         "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
         "ReplicaRuntime": network.union(system).union(["Dispatch"]),
@@ -77,9 +93,10 @@ private enum Boundaries {
         "Discovery": system.union(["FoundationEssentials", "SwiftProtobuf"]),
         "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
-        "ClientAPI": network.union(system).union([
-            "Crypto", "CryptoExtras", "JWTKit", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket",
-        ]), "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
+        "APICommon": network.union(system).union(["Crypto", "JWTKit", "FoundationEssentials"]), "V2API": network,
+        "V3API": network.union(system).union(["Crypto", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket"]),
+        "ClientAPI": network.union(system).union(["FoundationEssentials"]),
+        "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
         "ProcessStart": system, "InspectProto": ["FoundationEssentials"],
         "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
         "etclite": system.union(["FoundationEssentials"]),
@@ -94,6 +111,7 @@ struct ModuleBoundaryTests {
         let allowed = own.union(Boundaries.collections).union(Boundaries.outside[module] ?? [])
             .union(["Fairness"]).union(Boundaries.backgroundUsers.contains(module) ? ["Background"] : [])
             .union(Boundaries.goCompatUsers.contains(module) ? ["GoCompat"] : [])
+            .union(module == "Codec" || own.contains("Codec") ? ["Members"] : [])
         let files = SourceTree.files(ofModule: module)
         for file in files {
             for imported in try SourceTree.imports(of: file) {
@@ -108,7 +126,7 @@ struct ModuleBoundaryTests {
             for file in SourceTree.files(ofModule: module) {
                 let imports = try SourceTree.imports(of: file)
                 #expect(!imports.contains("SQLite") && !imports.contains("CSQLite"), "\(file)")
-                if module == "ClientAPI" || module == "HTTPTransport" { #expect(!imports.contains("Storage"), "\(file)") }
+                if module.contains("API") || module == "HTTPTransport" { #expect(!imports.contains("Storage"), "\(file)") }
             }
         }
         for file in SourceTree.files(in: "tools") { #expect(try !SourceTree.imports(of: file).contains("SQLite"), "\(file)") }
@@ -119,7 +137,7 @@ struct ModuleBoundaryTests {
 
     @Test(
         "Pure modules use no clock, thread, randomness, task or output",
-        arguments: ["Raft", "V2Store", "Auth", "MVCC", "Codec", "ReplicaCore"])
+        arguments: ["Raft", "V2Store", "Auth", "MVCC", "Members", "Codec", "Replication", "ReplicaCore"])
     func pureModuleIsDeterministic(module: String) throws {
         let files = SourceTree.files(ofModule: module)
         #expect(!files.isEmpty)

@@ -1,3 +1,4 @@
+import APICommon
 import ClientAPI
 import Glibc
 import HTTPTransport
@@ -6,6 +7,7 @@ import NIOPosix
 import ReplicaRuntime
 import TestSupport
 import V2Store
+import V3API
 
 /// Serves the client API over a `FakeReplica` on an ephemeral port.
 final class APIServer: Sendable {

@@ -11,7 +11,9 @@ import ReplicaCore
 import ReplicaRuntime
 import Testing
 
+@testable import APICommon
 @testable import ClientAPI
+@testable import V3API
 
 /// The state of both authentication switches and of the `--open-*-keys` flags. The users of both APIs exist in every setting.
 private struct Setting: Sendable {

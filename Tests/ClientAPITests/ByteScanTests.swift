@@ -2,7 +2,8 @@ import NIOCore
 import TestSupport
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
+@testable import V2API
 
 /// Strings are scanned eight bytes at a time. The result must equal that of a byte-by-byte scan, wherever a special byte occurs.
 @Suite("Word-at-a-time scanning of long strings")

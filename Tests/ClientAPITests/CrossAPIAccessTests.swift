@@ -5,6 +5,7 @@ import ReplicaRuntime
 import TestSupport
 import Testing
 
+@testable import APICommon
 @testable import ClientAPI
 
 @Suite("Authorization across the two APIs, for leases, and with JWTs")

@@ -5,6 +5,7 @@ import Testing
 import V2Store
 
 @testable import ClientAPI
+@testable import V2API
 
 @Suite("v2 keys request parsing")
 struct KeysQueryTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
 
 @Suite("Password hashes")
 struct PasswordHashTests {

@@ -3,7 +3,7 @@ import ReplicaCore
 import ReplicaRuntime
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
 
 @Suite("The slow-request log")
 struct SlowRequestTests {

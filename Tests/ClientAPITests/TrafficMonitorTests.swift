@@ -3,7 +3,7 @@ import InspectProto
 import MVCC
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
 
 @Suite("The samples of etclitectl top")
 struct TrafficMonitorTests {

@@ -1,6 +1,5 @@
+import Members
 import Testing
-
-@testable import Codec
 
 @Suite("Canonical hosts and URLs")
 struct CanonicalHostTests {

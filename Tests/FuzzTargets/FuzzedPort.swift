@@ -1,3 +1,4 @@
+import APICommon
 import ClientAPI
 import Codec
 import GRPCTransport

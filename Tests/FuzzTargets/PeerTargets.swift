@@ -3,6 +3,7 @@ import ClientAPI
 import Codec
 import HTTPTransport
 import MVCC
+import Members
 import NIOCore
 import PeerTransport
 import Raft

@@ -1,5 +1,6 @@
 import Codec
 import MVCC
+import Members
 import Raft
 import Storage
 

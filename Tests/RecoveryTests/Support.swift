@@ -1,5 +1,6 @@
 import Codec
 import Foundation
+import Members
 import Raft
 import SQLite
 import Storage

@@ -1,6 +1,8 @@
 import Codec
+import Members
 import Raft
 import ReplicaCore
+import Replication
 import TestSupport
 import Testing
 import V2Store

@@ -1,9 +1,10 @@
 import Codec
+import Members
 import Raft
 import TestSupport
 import Testing
 
-@testable import ReplicaCore
+@testable import Replication
 
 @Suite("Entry cache and append splitting")
 struct EntryCacheTests {

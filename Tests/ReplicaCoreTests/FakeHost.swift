@@ -1,10 +1,12 @@
 import Auth
 import Codec
 import MVCC
+import Members
 import Raft
 import V2Store
 
 @testable import ReplicaCore
+@testable import Replication
 
 extension TreePath: ExpressibleByStringLiteral {
     public init(stringLiteral text: String) { self.init(text) }

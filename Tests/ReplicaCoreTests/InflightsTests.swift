@@ -2,7 +2,7 @@ import Codec
 import Raft
 import Testing
 
-@testable import ReplicaCore
+@testable import Replication
 
 @Suite("Limit on bytes in flight to a peer")
 struct InflightsTests {

@@ -1,7 +1,8 @@
 import Codec
 import MVCC
+import Members
 import Raft
-import ReplicaCore
+import Replication
 import Testing
 import V2Store
 

@@ -1,6 +1,7 @@
 import Codec
+import Members
 import Raft
-import ReplicaCore
+import Replication
 import TestSupport
 import Testing
 import V2Store

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ReplicaCore
+@testable import Replication
 
 @Suite("Queue")
 struct QueueTests {

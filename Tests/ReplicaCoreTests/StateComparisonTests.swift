@@ -1,6 +1,6 @@
 import Codec
 import Raft
-import ReplicaCore
+import Replication
 import Testing
 import V2Store
 

@@ -4,6 +4,7 @@ import Raft
 import Testing
 
 @testable import ReplicaCore
+@testable import Replication
 
 @Suite("Many waiting requests")
 struct WorkSliceTests {

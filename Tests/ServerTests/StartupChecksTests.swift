@@ -1,9 +1,9 @@
-import ClientAPI
 import Codec
 import Discovery
 import GoCompat
 import PeerTransport
 import Testing
+import V3API
 
 @testable import Server
 

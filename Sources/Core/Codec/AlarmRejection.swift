@@ -1,4 +1,5 @@
 import MVCC
+import Members
 import V2Store
 
 /// The entry that a leader logs instead of a request that an alarm forbids: an empty entry with the request's number, and the

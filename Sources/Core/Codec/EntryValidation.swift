@@ -1,3 +1,4 @@
+import Members
 import V2Store
 
 extension EntryPayload {

@@ -1,5 +1,7 @@
+import APICommon
 import ReplicaCore
 import ReplicaRuntime
+import V3API
 
 /// The operator's settings for the client API.
 package struct ClientAPIConfiguration: Sendable {

@@ -1,4 +1,4 @@
-import Codec
+import Members
 import Raft
 import Storage
 

@@ -1,8 +1,8 @@
 import Auth
-import Codec
 import EtcdFormats
 import FoundationEssentials
 import GoCompat
+import Members
 import Raft
 import Storage
 import V2Store

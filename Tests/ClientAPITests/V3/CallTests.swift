@@ -11,7 +11,8 @@ import ReplicaRuntime
 import SwiftProtobuf
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
+@testable import V3API
 
 /// A response stream that collects messages and whose writability the test controls.
 private final class CollectingResponseStream: ResponseStream {

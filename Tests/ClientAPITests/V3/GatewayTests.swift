@@ -3,6 +3,7 @@ import Foundation
 import Testing
 
 @testable import ClientAPI
+@testable import V3API
 
 /// Tests the v3 JSON gateway over HTTP. The conformance suite records etcd's responses to the same cases.
 @Suite("v3 JSON gateway")

@@ -4,7 +4,7 @@ import NIOCore
 import TestSupport
 import Testing
 
-@testable import ClientAPI
+@testable import V3API
 
 @Suite("JSON requests: limits and cancellation")
 struct JSONLimitTests {

@@ -3,7 +3,7 @@ import CryptoExtras
 import Foundation
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
 
 extension JWTProvider {
     func makeToken(_ user: String, revision: UInt64, at seconds: Int64) async -> String? {

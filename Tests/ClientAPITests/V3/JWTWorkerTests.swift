@@ -4,7 +4,7 @@ import NIOEmbedded
 import NIOPosix
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
 
 @Suite("The JWT queue and cache")
 struct JWTWorkerTests {

@@ -6,7 +6,8 @@ import NIOPosix
 import ReplicaRuntime
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
+@testable import V3API
 
 @Suite("Cancelled Lock and Campaign calls")
 struct LockCancellationTests {

@@ -3,7 +3,7 @@ import Foundation
 import NIOCore
 import Testing
 
-@testable import ClientAPI
+@testable import V3API
 
 @Suite("Padded lengths of nested messages")
 struct ReadEncoderTests {

@@ -2,7 +2,8 @@ import NIOCore
 import NIOEmbedded
 import Testing
 
-@testable import ClientAPI
+@testable import APICommon
+@testable import V3API
 
 @Suite("Requests that the replica cannot withdraw")
 struct RequestWindowTests {

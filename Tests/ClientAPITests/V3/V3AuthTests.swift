@@ -7,7 +7,9 @@ import NIOPosix
 import TestSupport
 import Testing
 
+@testable import APICommon
 @testable import ClientAPI
+@testable import V3API
 
 /// Tests users, roles and tokens through the JSON gateway. The conformance suite records etcd's responses to the same cases.
 @Suite("v3 authentication")

@@ -3,6 +3,7 @@ import TestSupport
 import Testing
 
 @testable import ClientAPI
+@testable import V3API
 
 @Suite("WebSockets")
 struct WebSocketTests {

@@ -3,6 +3,7 @@ import Raft
 import Testing
 
 @testable import ReplicaCore
+@testable import Replication
 
 @Suite("Apply pipeline")
 struct ApplyPipelineTests {

@@ -2,6 +2,7 @@ import Auth
 import Codec
 import History
 import MVCC
+import Members
 import Raft
 import Storage
 import TestSupport

@@ -1,6 +1,7 @@
 import Codec
 import History
 import MVCC
+import Members
 import Raft
 import Storage
 import TestSupport

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 import Storage
 import TestSupport

@@ -1,6 +1,7 @@
 import Auth
 import Codec
 import MVCC
+import Members
 import Raft
 import Storage
 import TestSupport

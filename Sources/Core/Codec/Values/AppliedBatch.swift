@@ -1,5 +1,6 @@
 import Auth
 import MVCC
+import Members
 import Raft
 import V2Store
 

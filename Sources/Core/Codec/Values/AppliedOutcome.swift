@@ -1,5 +1,6 @@
 import Auth
 import MVCC
+import Members
 import V2Store
 
 /// The result of applying one entry.

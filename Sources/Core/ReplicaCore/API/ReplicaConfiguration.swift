@@ -1,5 +1,6 @@
-import Codec
+import Members
 import Raft
+import Replication
 
 /// The server settings that the replica needs.
 package struct ReplicaConfiguration: Sendable {

@@ -1,4 +1,5 @@
 import Raft
+import Replication
 
 /// An event for the operator, which the server writes to its log.
 package enum ReplicaLogEvent: Sendable {

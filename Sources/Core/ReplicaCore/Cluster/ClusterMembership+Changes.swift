@@ -1,4 +1,4 @@
-import Codec
+import Members
 import Raft
 
 /// The strict reconfiguration check, as in etcd: rejects membership changes that would put the quorum at risk.

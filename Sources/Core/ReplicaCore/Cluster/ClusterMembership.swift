@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 
 /// The cluster's members with their URLs and versions.

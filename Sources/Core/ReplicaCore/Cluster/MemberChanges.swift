@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 
 /// The membership changes that clients request.

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 
 /// This member's view of the others: keeps the connections in line with `ClusterMembership`, and ends the process

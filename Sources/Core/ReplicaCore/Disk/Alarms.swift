@@ -1,4 +1,4 @@
-import Codec
+import Members
 import Raft
 
 /// The cluster's alarms, and this member's quota.

@@ -2,6 +2,7 @@ import Auth
 import Codec
 import MVCC
 import Raft
+import Replication
 import V2Store
 
 /// Everything outside a `Replica`. The server implements it with threads, files and sockets.

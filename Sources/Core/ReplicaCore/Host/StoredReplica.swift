@@ -1,5 +1,7 @@
 import Codec
+import Members
 import Raft
+import Replication
 
 /// The contents of a data directory from which a `Replica` starts.
 package struct StoredReplica {

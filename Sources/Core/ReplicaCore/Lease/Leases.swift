@@ -2,6 +2,7 @@ import Auth
 import Codec
 import MVCC
 import Raft
+import Replication
 
 /// Lease renewal, time-to-live requests and expiry, all of which the leader decides.
 package final class Leases: ReplicaComponent {

@@ -15,6 +15,13 @@ package typealias LeaseList = @Sendable () -> [Int64]
 /// The leader also tracks its own log ahead of apply (`recordAppended`), because a follower may already have applied and
 /// acknowledged those entries. Times are monotonic nanoseconds, except on the lease clock (`LeaseCheckpoint`).
 struct Lessor {
+    private struct Due: Comparable {
+        let at: Int64
+        let id: Int64
+
+        static func < (left: Due, right: Due) -> Bool { (left.at, left.id) < (right.at, right.id) }
+    }
+
     /// The leases as applied on this member.
     private(set) var applied: LeaseTable
     /// Nil unless this member leads and has applied the first entry of its term.
@@ -22,7 +29,7 @@ struct Lessor {
     /// Filled in slices after an election. Until then, `Leadership.timer` gives the missing ones.
     private var timers = LeaseMap<Timer>()
     /// One entry per lease, whose time may predate a renewal, plus stale entries of revoked leases.
-    private var expiryHeap = Heap<Due<Int64, Int64>>()
+    private var expiryHeap = Heap<Due>()
     /// The leases that `expiryHeap` has yet to receive.
     private var unqueued: FlattenSequence<[[(id: Int64, value: LeaseTable.Lease)]]>.Iterator?
     /// Leases that have no checkpoint at the end of the leader's log.

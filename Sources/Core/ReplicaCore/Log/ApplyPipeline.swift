@@ -1,6 +1,7 @@
 import Codec
 import DequeModule
 import Raft
+import Replication
 
 /// Tracks the last index dispatched to the apply thread and the persist requests in flight.
 ///

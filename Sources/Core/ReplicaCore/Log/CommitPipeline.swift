@@ -1,5 +1,6 @@
 import Codec
 import Raft
+import Replication
 
 /// Carries new entries to the log thread, and committed ones to the apply thread. `ApplyPipeline` holds the rules.
 ///

@@ -1,4 +1,5 @@
 import Raft
+import Replication
 
 /// Drives `ReplicaMachine`: passes it one event at a time, hands its effects to the `Replica` and runs its timer.
 package final class RaftNode {

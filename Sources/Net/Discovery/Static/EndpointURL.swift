@@ -1,5 +1,6 @@
 import Codec
 import GoCompat
+import Members
 
 /// A URL to listen on or to advertise: only scheme, host and port, or the path of a Unix socket.
 ///

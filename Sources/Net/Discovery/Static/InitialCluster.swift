@@ -1,5 +1,6 @@
 import Codec
 import GoCompat
+import Members
 
 /// The members listed in `--initial-cluster`: `a=http://…,b=http://…`, with a name repeated for each of its URLs.
 package struct InitialCluster: Equatable, Sendable {

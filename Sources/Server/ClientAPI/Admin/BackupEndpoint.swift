@@ -1,7 +1,9 @@
+import APICommon
 import HTTPTransport
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
+import V2API
 
 /// `GET /etclite/backup`: streams a hot backup as one file.
 final class BackupEndpoint {

@@ -1,3 +1,4 @@
+import APICommon
 import HTTPTransport
 import NIOCore
 import ReplicaCore

@@ -1,3 +1,4 @@
+import APICommon
 import GoCompat
 import HTTPTransport
 import NIOCore

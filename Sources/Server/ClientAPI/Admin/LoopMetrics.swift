@@ -1,3 +1,6 @@
+import APICommon
+import V2API
+
 /// The metrics that each loop with clients counts for itself, without a lock. `/metrics` shows their sum.
 struct LoopMetrics: Sendable {
     var v2Requests: [RequestMetrics.MethodMetrics] = []
@@ -30,14 +33,5 @@ struct LoopMetrics: Sendable {
             \.sentBytes,
         ]
         for counter in counters { self[keyPath: counter] &+= other[keyPath: counter] }
-    }
-}
-
-extension Array {
-    /// Combines the elements at equal positions, and appends the rest of `other`.
-    mutating func merge(_ other: Self, by combine: (inout Element, Element) -> Void) {
-        for (index, element) in other.enumerated() {
-            if index < count { combine(&self[index], element) } else { append(element) }
-        }
     }
 }

@@ -1,3 +1,4 @@
+import APICommon
 import GRPCTransport
 import HTTPTransport
 import MVCC
@@ -5,6 +6,8 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 import Synchronization
+import V2API
+import V3API
 
 /// Serves `/metrics` in the Prometheus text format. A metric with one of etcd's names has etcd's meaning, type, labels and buckets.
 /// docs/metrics.md lists them all.
@@ -22,14 +25,14 @@ final class PrometheusHandler {
     var grpc: GRPCRouter?
     /// The metrics of all loops, for the page that is being written.
     private var totals = LoopMetrics()
-    private let shared: SharedClientState
+    private let handlers: PrometheusHandlers
 
     let requests: RequestMetrics
     let health: HealthProbe
     let configuration: ClientAPIConfiguration
 
-    init(requests: RequestMetrics, health: HealthProbe, configuration: ClientAPIConfiguration, shared: SharedClientState) {
-        self.shared = shared
+    init(requests: RequestMetrics, health: HealthProbe, configuration: ClientAPIConfiguration, handlers: PrometheusHandlers) {
+        self.handlers = handlers
         self.requests = requests
         self.health = health
         self.configuration = configuration
@@ -87,9 +90,10 @@ final class PrometheusHandler {
 
     private func makePage(on loop: any EventLoop, completion: @escaping (ByteBuffer) -> Void) {
         // One loop counts for all, so that only one count runs at a time.
-        let count = shared.firstHandler.map { first in first.eventLoop.flatSubmit { first.value.countKeys(on: first.eventLoop) } }
-        let parts = (count?.hop(to: loop) ?? countKeys(on: loop)).flatMap { [shared] in
-            shared.metrics(ofLoopsOtherThan: loop).and(value: $0)
+        let count = handlers.firstHandler.map { first in first.eventLoop.flatSubmit { first.value.countKeys(on: first.eventLoop) }
+        }
+        let parts = (count?.hop(to: loop) ?? countKeys(on: loop)).flatMap { [handlers] in
+            handlers.metrics(ofLoopsOtherThan: loop).and(value: $0)
         }
         parts.assumeIsolated().whenSuccess { [self] others, keys in
             let write = { [self] in

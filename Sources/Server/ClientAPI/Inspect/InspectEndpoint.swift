@@ -1,3 +1,4 @@
+import APICommon
 import Auth
 import Background
 import HTTPTransport
@@ -7,6 +8,7 @@ import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
+import V3API
 
 /// Serves the routes below `/etclite/inspect/`: the history, the usage and the traffic. Confined to the event loop.
 ///

@@ -4,6 +4,7 @@ import History
 import InspectProto
 import NIOCore
 import ReplicaRuntime
+import V3API
 
 /// An authenticated request for one page of a query. It is parsed, run and encoded on an inspection thread.
 struct InspectQuery: Sendable {

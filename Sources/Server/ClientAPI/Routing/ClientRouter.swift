@@ -1,8 +1,11 @@
+import APICommon
 import HTTPTransport
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
+import V2API
 import V2Store
+import V3API
 
 /// The client API of one member: routes each request on the client port (2379) to the endpoint for its path.
 ///
@@ -32,7 +35,10 @@ package final class ClientRouter: HTTPResponder {
     private var endpoints: ReplicaEndpoints?
     private var successor: (any HTTPResponder)?
 
-    package init(configuration: ClientAPIConfiguration, loop: any EventLoop, shared: SharedClientState = SharedClientState()) {
+    package init(
+        configuration: ClientAPIConfiguration, loop: any EventLoop, shared: SharedClientState = SharedClientState(),
+        handlers: PrometheusHandlers = PrometheusHandlers()
+    ) {
         self.shared = shared
         self.configuration = configuration
         self.loop = loop
@@ -40,12 +46,12 @@ package final class ClientRouter: HTTPResponder {
             origins: configuration.corsOrigins, hosts: configuration.isHostChecked ? configuration.hostWhitelist : [])
         health = HealthProbe(configuration: configuration)
         readiness = ReadinessHandler(health: health)
-        metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration, shared: shared)
+        metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration, handlers: handlers)
         debug = DebugEndpoint(configuration: configuration)
         startupQueue = StartupQueue(loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds)
         metrics.readiness = readiness
         metrics.grpc = grpc
-        shared.add(metrics, of: loop)
+        handlers.add(metrics, of: loop)
     }
 
     /// Attaches a replica that is not ready to serve yet, so that probes can report its state.

@@ -1,3 +1,4 @@
+import APICommon
 import Codec
 import HTTPTransport
 import NIOCore

@@ -1,6 +1,8 @@
+import APICommon
 import HTTPTransport
 import NIOCore
 import ReplicaCore
+import V2API
 
 /// The cluster information that the peer port serves over HTTP.
 package struct PeerPortInfo: Sendable {

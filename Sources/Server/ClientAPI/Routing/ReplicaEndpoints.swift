@@ -1,8 +1,11 @@
+import APICommon
 import Auth
 import HTTPTransport
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
+import V2API
+import V3API
 
 /// The endpoints that need a ready replica, and the authorization check in front of them.
 final class ReplicaEndpoints {
@@ -24,7 +27,9 @@ final class ReplicaEndpoints {
         let authorizer = services.context.authorizer
         machines = MachinesEndpoint(replica: replica)
         let authenticator = gate.authenticator
-        auth = AuthEndpoint(services.context, clusterID: clusterID)
+        auth = AuthEndpoint(
+            replica: services.context.replica, clusterID: clusterID, authenticator: services.context.gate.authenticator,
+            loop: services.context.loop, budget: { services.context.budget })
         keys = KeysEndpoint(
             replica: replica, metrics: requests, machines: machines, clusterID: clusterID, authenticator: authenticator,
             watches: authorizer.watchGuard, policy: authorizer.policy, traffic: services.context.traffic)

@@ -81,11 +81,3 @@ enum RequestPath {
         return index
     }
 }
-
-extension Span where Element == UInt8 {
-    /// A copy of the bytes.
-    var array: [UInt8] {
-        // The pointer does not escape the closure. Copying byte by byte would be slow for a large value.
-        withUnsafeBufferPointer { Array($0) }
-    }
-}

@@ -3,6 +3,7 @@ import History
 import InspectProto
 import ReplicaCore
 import V2Store
+import V3API
 
 /// The endpoint that a clean path maps to, with its allowed methods and access rule.
 enum Route {
@@ -111,6 +112,17 @@ enum Route {
             case .keys, .members, .authEnable, .authUser, .authRole: return true
             default: return false
             }
+        }
+    }
+}
+
+extension QuarantinePolicy {
+    static func allows(_ route: Route) -> Bool {
+        switch route {
+        case .version, .health, .checks, .metrics, .debugVariables, .localLog, .statsSelf, .statsLeader, .leader, .machines: true
+        // Rejected later, in the error format of their API.
+        case .keys, .v3, .members: true
+        default: false
         }
     }
 }

@@ -5,6 +5,7 @@ import MVCC
 import NIOCore
 import Raft
 import ReplicaCore
+import Replication
 import Storage
 import V2Store
 

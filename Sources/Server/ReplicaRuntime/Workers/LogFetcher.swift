@@ -1,6 +1,6 @@
 import Codec
 import Raft
-import ReplicaCore
+import Replication
 import Storage
 
 /// The fetch thread: reads entries that a peer needs and that are no longer in memory, concurrently with the log thread. The

@@ -2,6 +2,7 @@ import Background
 import Codec
 import Raft
 import ReplicaCore
+import Replication
 import Storage
 import Synchronization
 

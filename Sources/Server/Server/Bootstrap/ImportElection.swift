@@ -1,14 +1,15 @@
-import Codec
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import Logging
 import Manual
+import Members
 import NIOCore
 import Raft
 import Recovery
 import ReplicaCore
 import Storage
+import V3API
 
 /// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then creates this
 /// member's databases. Runs on the main thread.

@@ -1,8 +1,8 @@
-import Codec
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import Manual
+import Members
 import NIOCore
 import ReplicaCore
 

@@ -1,4 +1,5 @@
 import GoCompat
+import V3API
 
 /// The `ETCD_*` variables: each flag's name in upper case, with `_` for `-`.
 struct EnvironmentVariables {

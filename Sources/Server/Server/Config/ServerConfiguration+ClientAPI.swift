@@ -1,5 +1,6 @@
 import ClientAPI
 import Storage
+import V3API
 
 extension ServerConfiguration {
     /// The settings of the client API that follow from the options alone.

@@ -1,10 +1,13 @@
+import APICommon
 import ClientAPI
 import Discovery
 import GoCompat
 import Manual
 import ReplicaCore
+import Replication
 import Storage
 import TLS
+import V3API
 
 /// The server's configuration, typed and validated. Created by `launch`.
 package struct ServerConfiguration: Equatable, Sendable {

@@ -1,7 +1,7 @@
-import ClientAPI
 import GoCompat
 import PeerTransport
 import Storage
+import V3API
 
 /// The configuration checks that etcd runs at startup, in its order and with its messages.
 enum StartupChecks {

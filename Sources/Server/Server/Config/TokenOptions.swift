@@ -1,4 +1,4 @@
-import ClientAPI
+import APICommon
 import GoCompat
 import TLS
 

@@ -1,3 +1,4 @@
+import APICommon
 import Background
 import ClientAPI
 import GRPCTransport
@@ -7,6 +8,7 @@ import NIOPosix
 import Proxy
 import ReplicaRuntime
 import Storage
+import V3API
 
 /// The connection loops, which serve the clients. See docs/architecture/threads.md.
 struct ClientLoops: Sendable {
@@ -45,6 +47,7 @@ struct ClientLoops: Sendable {
         let (shared, pool) = (
             SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls), MemoryPool(maxBytes: limits.maxBufferedBytes)
         )
+        let handlers = PrometheusHandlers(loopCount: count)
         let makeBudget = { @Sendable (loop: any EventLoop) in MemoryBudget(pool: pool, loop: loop) }
         let budget = try replicaLoop.submit { NIOLoopBound(makeBudget(replicaLoop), eventLoop: replicaLoop) }.wait()
         group = MultiThreadedEventLoopGroup(numberOfThreads: count, metricsDelegate: api.loopTurns)
@@ -52,7 +55,7 @@ struct ClientLoops: Sendable {
             try loop.submit {
                 WorkerThread.nameCurrentThread("io-\(number)")
                 api.loopTurns.measureCurrentLoop(as: "connection-\(number)")
-                let router = ClientRouter(configuration: api, loop: loop, shared: shared)
+                let router = ClientRouter(configuration: api, loop: loop, shared: shared, handlers: handlers)
                 let part = Part(loop: loop, router: router, budget: makeBudget(loop))
                 return NIOLoopBound(part, eventLoop: loop)
             }.wait()

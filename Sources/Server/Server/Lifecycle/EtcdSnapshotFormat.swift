@@ -1,10 +1,10 @@
-import ClientAPI
 import Codec
 import Glibc
 import Logging
 import Recovery
 import ReplicaRuntime
 import Storage
+import V3API
 
 /// Converts the backups that the Snapshot call sends into etcd's format, for `--snapshot-format etcd`.
 struct EtcdSnapshotFormat: SnapshotFormat {

@@ -1,6 +1,8 @@
+import APICommon
 import Manual
 import Raft
 import ReplicaCore
+import Replication
 import Storage
 
 extension ServerConfiguration {

@@ -1,5 +1,5 @@
+import APICommon
 import ClientAPI
-import Codec
 import Discovery
 import GRPCTransport
 import Glibc
@@ -7,6 +7,7 @@ import GoCompat
 import HTTPTransport
 import Logging
 import Manual
+import Members
 import NIOCore
 import NIOPosix
 import PeerTransport
@@ -17,6 +18,7 @@ import ReplicaRuntime
 import Storage
 import Synchronization
 import TLS
+import V3API
 
 /// Starts the server's components in order and stops them in reverse order.
 ///

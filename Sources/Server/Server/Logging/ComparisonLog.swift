@@ -1,7 +1,7 @@
 import Codec
 import Logging
 import Raft
-import ReplicaCore
+import Replication
 
 /// The log lines of the state comparison between members.
 enum ComparisonLog {

@@ -1,8 +1,8 @@
-import Codec
 import EtcdFormats
 import FoundationEssentials
 import Glibc
 import GoCompat
+import Members
 import Raft
 import Storage
 

@@ -1,6 +1,6 @@
 import Auth
-import Codec
 import MVCC
+import Members
 import Raft
 import V2Store
 

@@ -1,5 +1,6 @@
 import Codec
 import History
+import Members
 import Raft
 import V2Store
 

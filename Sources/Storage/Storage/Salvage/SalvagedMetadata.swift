@@ -1,5 +1,6 @@
 import Auth
 import Codec
+import Members
 import SQLite
 
 /// The leases, users, roles and members of a damaged state database, as far as they are known.

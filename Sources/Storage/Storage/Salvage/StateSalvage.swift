@@ -1,6 +1,7 @@
 import Codec
 import History
 import MVCC
+import Members
 import Raft
 import SQLite
 import V2Store

@@ -1,5 +1,6 @@
 import Auth
 import Codec
+import Members
 import Raft
 import V2Store
 

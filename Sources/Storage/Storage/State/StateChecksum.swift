@@ -1,6 +1,7 @@
 import Auth
 import Codec
 import MVCC
+import Members
 
 /// The `state.checksum` column. It shows that these come from the same transaction: the `state` and `members` rows, users and
 /// roles, the first and last event index, and the MVCC counters and leases.

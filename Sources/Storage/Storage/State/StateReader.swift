@@ -1,5 +1,5 @@
 import Auth
-import Codec
+import Members
 import Raft
 import SQLite
 import V2Store

@@ -1,5 +1,5 @@
 import Auth
-import Codec
+import Members
 import V2Store
 
 /// The write buffer (memtable): changes that are applied but not yet in the state database. One transaction flushes it.

@@ -1,6 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
+import Replication
 import Storage
 
 /// The log thread and the fetch thread. A batch of writes takes the time of one fsync.

@@ -1,6 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
+import Replication
 import Storage
 
 /// One process of a member: the real `Replica` on a simulated event loop, with simulated threads that run in steps of simulated

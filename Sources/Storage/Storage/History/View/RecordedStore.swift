@@ -1,5 +1,5 @@
-import Codec
 import History
+import Members
 import Raft
 
 /// The history of a data directory or of one timeline of an archive, with the complete states that belong to it.

@@ -1,5 +1,6 @@
 import Auth
 import Codec
+import Members
 import V2Store
 
 /// A cached node, and the number of the write buffer that last changed it; 0 if it was only read.

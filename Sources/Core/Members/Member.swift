@@ -1,0 +1,49 @@
+import Raft
+
+/// A member's record in the replicated state.
+package struct Member: Equatable, Sendable {
+    package var id: MemberID
+    /// Empty until the member has started and published its attributes.
+    package var name: String
+    package var peerURLs: [String]
+    package var clientURLs: [String]
+    package var isLearner: Bool
+    /// The member was removed. Its ID can never be reused.
+    package var isRemoved: Bool
+    /// The alarms that are active for this member, sorted.
+    package var alarms: [Alarm] = []
+
+    /// The raw values are stored.
+    package enum Alarm: String, Sendable, Comparable {
+        /// The store has reached its size limit.
+        case noSpace = "NOSPACE"
+        /// The member's data is corrupt.
+        case corrupt = "CORRUPT"
+
+        package static func < (left: Alarm, right: Alarm) -> Bool { left.rawValue < right.rawValue }
+    }
+
+    package init(
+        id: MemberID, name: String = "", peerURLs: [String], clientURLs: [String] = [], isLearner: Bool = false,
+        isRemoved: Bool = false
+    ) {
+        self.id = id
+        self.name = name
+        self.peerURLs = peerURLs
+        self.clientURLs = clientURLs
+        self.isLearner = isLearner
+        self.isRemoved = isRemoved
+    }
+}
+
+/// A change to the cluster, as carried by a log entry.
+package enum MembershipChange: Equatable, Sendable {
+    case add(Member)
+    case remove(MemberID)
+    /// New peer URLs.
+    case update(MemberID, peerURLs: [String])
+    /// A member that has started publishes its name and client URLs.
+    case publish(MemberID, name: String, clientURLs: [String])
+    case clusterVersion(String)
+    case alarm(MemberID, Member.Alarm, isRaised: Bool)
+}

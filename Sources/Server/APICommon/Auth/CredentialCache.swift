@@ -1,0 +1,96 @@
+import Auth
+import Crypto
+
+/// Verifies passwords and caches the results.
+///
+/// A result is cached under an HMAC of the credentials until the user's password changes. Failures are cached too, for clients
+/// that keep retrying the same password. Confined to the event loop.
+package final class CredentialCache {
+    package enum Verdict {
+        case valid
+        /// A wrong password or an unknown user.
+        case invalid
+    }
+
+    /// The result of a check and the hash that it was made against. The result is stale once the user's hash differs.
+    ///
+    /// It does not store the name, whose length an anonymous client controls; the cache key covers the name.
+    private struct CachedResult {
+        let hash: AuthName
+        let isValid: Bool
+    }
+
+    package let hasher: PasswordHasher
+    private let hashOfUser: (AuthName) -> AuthName?
+    /// A per-process HMAC key, so that the cache keys are useless outside this process.
+    private let secret = SymmetricKey(size: .bits256)
+    private var results: [Data32: CachedResult] = [:]
+    private let waiting: SharedChecks<Data32, Verdict>
+    /// Checked for unknown users, so that they take as long as a wrong password.
+    private let dummyHash: AuthName
+
+    private static let maxResults = 4096
+
+    /// - Parameter hashOfUser: Returns a user's current password hash, or nil if there is none.
+    init(_ hasher: PasswordHasher, hashOfUser: @escaping (AuthName) -> AuthName?) {
+        self.hasher = hasher
+        self.hashOfUser = hashOfUser
+        waiting = SharedChecks(hasher.shared.passwords, loop: hasher.loop)
+        dummyHash = hasher.format.dummy
+    }
+
+    /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
+    package func check(_ password: [UInt8], of user: AuthName, for caller: V3Caller, then: @escaping (Verdict) -> Void) {
+        // The length prefix distinguishes user `a` with password `bc` from user `ab` with password `c`.
+        let cacheKey = Data32(HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret))
+        if let verdict = cachedVerdict(cacheKey, of: user) { return then(verdict) }
+        waiting.add(cacheKey, of: caller) { [self] permit in
+            let storedHash = hashOfUser(user)
+            let hash = storedHash ?? dummyHash
+            hasher.check(with: permit) { [format = hasher.format] in
+                // A password that happens to match the dummy hash is a failure too, and must be throttled like one.
+                format.matches(password, hash) && storedHash != nil
+            } then: { isValid in
+                self.storeResult(cacheKey, of: user, CachedResult(hash: hash, isValid: isValid))
+            }
+        } completion: {
+            then($0)
+        }
+    }
+
+    private func cachedVerdict(_ cacheKey: Data32, of user: AuthName) -> Verdict? {
+        guard let result = results[cacheKey] else { return nil }
+        guard (hashOfUser(user) ?? dummyHash) == result.hash else {
+            results[cacheKey] = nil
+            return nil
+        }
+        return result.isValid ? .valid : .invalid
+    }
+
+    private func storeResult(_ cacheKey: Data32, of user: AuthName, _ result: CachedResult) {
+        // Evict failures first, since valid clients return soon. Clearing the cache occasionally is simpler than LRU.
+        if results.count >= CredentialCache.maxResults { results = results.filter { $0.value.isValid } }
+        if results.count >= CredentialCache.maxResults { results = [:] }
+        results[cacheKey] = result
+        // The password may have changed during the check.
+        waiting.complete(cacheKey, cachedVerdict(cacheKey, of: user) ?? .invalid)
+    }
+}
+
+/// A 32-byte dictionary key.
+private struct Data32: Hashable {
+    private let words: (UInt64, UInt64, UInt64, UInt64)
+
+    init(_ mac: HMAC<SHA256>.MAC) {
+        words = mac.withUnsafeBytes { bytes in
+            func word(_ index: Int) -> UInt64 {
+                bytes.count >= (index + 1) * 8 ? bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self) : 0
+            }
+            return (word(0), word(1), word(2), word(3))
+        }
+    }
+
+    static func == (left: Data32, right: Data32) -> Bool { left.words == right.words }
+
+    func hash(into hasher: inout Hasher) { hasher.combine(words.0) }
+}

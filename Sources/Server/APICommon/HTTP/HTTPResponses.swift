@@ -1,0 +1,101 @@
+import HTTPTransport
+import NIOCore
+
+/// The HTTP responses that all routes share, in etcd's format.
+package enum HTTPResponses {
+    static let notFoundBody = ByteBuffer(string: "404 page not found\n")
+    static let methodBody = ByteBuffer(string: "Method Not Allowed\n")
+    static let badRequestBody = ByteBuffer(string: "400 Bad Request")
+
+    package static func notFound(_ exchange: HTTPExchange) {
+        exchange.respond(.notFound, .text, body: notFoundBody, fields: addNoSniff)
+    }
+
+    /// - Parameter allowed: Nil where etcd sends no `Allow` header.
+    package static func methodNotAllowed(_ exchange: HTTPExchange, allowed: StaticString?, clusterID: [UInt8]? = nil) {
+        exchange.respond(.methodNotAllowed, .text, body: methodBody) { fields in
+            if let allowed {
+                fields.writeStaticString("Allow: ")
+                fields.writeStaticString(allowed)
+                fields.writeStaticString("\r\n")
+            }
+            if let clusterID { fields.writeBytes(clusterID) }
+            addNoSniff(&fields)
+        }
+    }
+
+    package static func badRequest(_ exchange: HTTPExchange) {
+        exchange.respondAndClose(.badRequest, .text, body: badRequestBody)
+    }
+
+    /// As in etcd, only GET gets a body, and only GET and HEAD get a content type.
+    package static func redirect(_ exchange: HTTPExchange, verb: HTTPVerb, to location: [UInt8]) {
+        var body = ByteBuffer()
+        if verb == .get || verb == .head {
+            body.writeStaticString("<a href=\"")
+            for byte in location {
+                switch byte {
+                case UInt8(ascii: "&"): body.writeStaticString("&amp;")
+                case UInt8(ascii: "<"): body.writeStaticString("&lt;")
+                case UInt8(ascii: ">"): body.writeStaticString("&gt;")
+                case UInt8(ascii: "\""): body.writeStaticString("&#34;")
+                case UInt8(ascii: "'"): body.writeStaticString("&#39;")
+                default: body.writeInteger(byte)
+                }
+            }
+            body.writeStaticString("\">Moved Permanently</a>.\n\n")
+        }
+        exchange.respond(.movedPermanently, verb == .get || verb == .head ? .html : nil, body: body) { fields in
+            // No header injection: the path is escaped, and a request target contains no spaces or control characters.
+            fields.writeStaticString("Location: ")
+            fields.writeBytes(location)
+            fields.writeStaticString("\r\n")
+        }
+    }
+
+    /// Rejects a `Host` that is not on the whitelist, which may indicate a DNS rebinding attack.
+    package static func unknownHost(_ exchange: HTTPExchange, host: [UInt8]) {
+        var body = ByteBuffer()
+        body.writeStaticString("\netcd received your request, but the Host header was unrecognized.\n\n")
+        body.writeStaticString("To fix this, choose one of the following options:\n")
+        body.writeStaticString("- Enable TLS, then any HTTPS request will be allowed.\n")
+        body.writeStaticString("- Add the hostname you want to use to the whitelist in settings.\n")
+        body.writeStaticString("  - e.g. etcd --host-whitelist \"")
+        body.writeBytes(host.filter { $0 > 0x20 && $0 < 0x7f && $0 != UInt8(ascii: "\"") })
+        body.writeStaticString("\"\n\nThis requirement has been added to help prevent \"DNS Rebinding\" attacks ")
+        body.writeStaticString("(CVE-2018-5702).\n\n")
+        exchange.respond(.misdirectedRequest, .text, body: body, fields: addNoSniff)
+    }
+
+    /// As in etcd, this response has no cluster ID header.
+    package static func insufficientCredentials(_ exchange: HTTPExchange) {
+        message(exchange, .unauthorized, "Insufficient credentials")
+    }
+
+    package static func addNoSniff(_ fields: inout ByteBuffer) {
+        fields.writeStaticString("X-Content-Type-Options: nosniff\r\n")
+    }
+
+    package static func json(_ exchange: HTTPExchange, _ status: HTTPStatus, _ body: ByteBuffer, clusterID: [UInt8]? = nil) {
+        exchange.respond(status, .json, body: body) { fields in
+            if let clusterID { fields.writeBytes(clusterID) }
+        }
+    }
+
+    /// Sends `{"message":"..."}` without a newline, the error format of `/v2/members` and other endpoints.
+    package static func message(
+        _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: [UInt8], clusterID: [UInt8]? = nil
+    ) {
+        var body = ByteBuffer()
+        body.writeStaticString("{\"message\":")
+        body.writeJSONString(text)
+        body.writeStaticString("}")
+        json(exchange, status, body, clusterID: clusterID)
+    }
+
+    package static func message(
+        _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: String, clusterID: [UInt8]? = nil
+    ) {
+        message(exchange, status, Array(text.utf8), clusterID: clusterID)
+    }
+}

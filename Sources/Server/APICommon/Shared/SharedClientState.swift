@@ -1,0 +1,24 @@
+import Background
+import ReplicaCore
+import Synchronization
+
+/// The state of the client API that must be one for the whole member, however many event loops serve clients.
+/// docs/architecture/threads.md lists what each loop has for itself.
+package final class SharedClientState: Sendable {
+    package let grantedClaims = GrantedClaims()
+    /// Password hashing never uses more than one core.
+    package let passwords = FairSemaphore(limit: 1)
+    package let tokens: FairSemaphore
+    /// Queries of the history and of `du`.
+    package let queries = FairSemaphore(limit: 2, reserve: 2)
+    package let hashes = FairSemaphore(limit: 4, reserve: 4)
+    package let traffic = TrafficMonitor()
+    /// etcd's gateway sends all JSON calls over one gRPC connection, so `--max-concurrent-streams` covers them together.
+    package let jsonCalls: FairSemaphore?
+    let slowRequestLines = Mutex(LogLineBudget())
+
+    package init(loopCount: Int = 1, maxJSONCalls: Int? = nil) {
+        tokens = FairSemaphore(limit: 2 * loopCount)
+        jsonCalls = maxJSONCalls.map { FairSemaphore(limit: $0) }
+    }
+}

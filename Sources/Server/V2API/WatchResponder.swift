@@ -1,0 +1,126 @@
+import APICommon
+import Auth
+import HTTPTransport
+import NIOCore
+import ReplicaCore
+import ReplicaRuntime
+import V2Store
+
+/// Streams one v2 watch to its connection: the headers immediately, then each event as a line in its own HTTP chunk.
+///
+/// An event is encoded once for all its watchers, including the chunk framing. The transport bounds the data that a slow client
+/// leaves unread, and closes the connection beyond that.
+final class WatchResponder: WatchSink, GuardedCall {
+    private let exchange: HTTPExchange
+    private let replica: any V2Backend
+    private let isStream: Bool
+    private let waitIndex: UInt64
+    private let clusterID: ClusterIDField
+    private let watches: WatchGuard
+    private let permission: WatchPermission
+    private let policy: AccessPolicy
+    /// The hash of the password with which the watch was opened.
+    private let password: AuthName?
+    private var isUnchecked = false
+    private var token: WatchToken?
+    private var isStarted = false
+
+    init(
+        _ exchange: HTTPExchange, replica: any V2Backend, isStream: Bool, waitIndex: UInt64,
+        clusterID: ClusterIDField, guardedBy watches: WatchGuard, _ permission: WatchPermission, policy: AccessPolicy
+    ) {
+        self.exchange = exchange
+        self.replica = replica
+        self.isStream = isStream
+        self.waitIndex = waitIndex
+        self.clusterID = clusterID
+        self.watches = watches
+        self.permission = permission
+        self.policy = policy
+        password = permission.user.flatMap { replica.authStore.user($0)?.password }
+    }
+
+    func start(_ path: TreePath, recursive: Bool) {
+        exchange.onClose { [self] in cancel() }
+        watches.add(self)
+        let token = replica.watch(path, recursive: recursive, isStream: isStream, since: waitIndex, sink: self)
+        if exchange.isOpen { self.token = token }
+    }
+
+    private func cancel() {
+        leaveGuard()
+        if let token { replica.cancel(token) }
+    }
+
+    private func leaveGuard() {
+        isUnchecked = false
+        watches.remove(self)
+    }
+
+    func permissionsChanged() { isUnchecked = true }
+
+    func recheckNext() -> Bool {
+        _ = endIfRevoked()
+        return false
+    }
+
+    /// Returns true if it has ended the watch, whose user has lost the permission or has a new password.
+    private func endIfRevoked() -> Bool {
+        guard isUnchecked else { return false }
+        isUnchecked = false
+        let access = replica.authStore
+        let isSameUser = !access.isEnabled || permission.user.flatMap(access.user)?.password == password
+        if isSameUser, permission.isGranted(in: access, policy: policy) { return false }
+        cancel()
+        if isStarted { exchange.endStream() } else { reject(.unauthorized) }
+        return true
+    }
+
+    func started(index: UInt64) {
+        isStarted = true
+        let status = replica.status
+        exchange.startStream(.ok, .json) { fields in fields.writeKeysFields(index: index, status.origin, clusterID) }
+        exchange.flush()
+    }
+
+    func cleared(oldest: UInt64, index: UInt64) {
+        reject(.cleared(oldest: oldest, waitIndex: waitIndex, index: index))
+    }
+
+    func push(_ event: SharedEvent, twice: Bool) {
+        if endIfRevoked() { return }
+        let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
+        guard isStream else {
+            leaveGuard()
+            exchange.push(chunk)
+            return exchange.endStream()
+        }
+        if exchange.push(chunk), twice { exchange.push(chunk) }
+    }
+
+    func flushEvents() { exchange.flush() }
+
+    /// As with etcd, a client may receive the headers and no event.
+    func ended() { unavailable(.stopped) }
+
+    func unavailable(_ reason: Unavailable) {
+        leaveGuard()
+        if isStarted { exchange.endStream() } else { reject(V2Error(reason)) }
+    }
+
+    private static func encode(_ event: SharedEvent) -> ByteBuffer {
+        let allocator = ByteBufferAllocator()
+        var line = allocator.buffer(capacity: 256)
+        line.writeEvent(event.event)
+        let framed = StreamChunk(line, allocator: allocator).framed
+        event.encoded = framed
+        return framed
+    }
+
+    private func reject(_ error: V2Error) {
+        leaveGuard()
+        var body = ByteBuffer()
+        error.write(into: &body)
+        exchange.respond(error, body: body, clusterID.line(replica.status.clusterID))
+    }
+}

@@ -1,0 +1,234 @@
+import APICommon
+import Crypto
+import FoundationEssentials
+import GoCompat
+import HTTPTransport
+import NIOCore
+
+/// Serves the v3 API as JSON over HTTP, like etcd's gRPC gateway: `POST /v3/kv/range`. Streamed responses are
+/// newline-delimited. Over a WebSocket, the client can send further requests on an open stream.
+package final class JSONGateway {
+    private let services: V3Services
+    /// Whether errors have their fields in the order of etcd 3.4.
+    private let hasCodeLast: Bool
+
+    private static let notFoundBody = ByteBuffer(string: "Not Found\n")
+
+    package init(_ services: V3Services) {
+        self.services = services
+        hasCodeLast = !services.context.version.isAtLeast(.etcd35)
+    }
+
+    /// - Parameter path: The rest of the path after `/v3/`.
+    package func respond(to request: HTTPRequest, path: ArraySlice<UInt8>, on exchange: HTTPExchange) {
+        guard let method = services.paths[String(decoding: path, as: UTF8.self)] else {
+            return exchange.respond(.notFound, .text, body: Self.notFoundBody, fields: HTTPResponses.addNoSniff)
+        }
+        guard request.verb == .post else {
+            if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
+                let caller = Self.caller(request, token: socket.token)
+                caller.follow(exchange)
+                return admit(caller, on: exchange) { [self] in upgradeToWebSocket(method, open, socket, caller, on: exchange) }
+            }
+            return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
+        }
+        let caller = Self.caller(request)
+        caller.follow(exchange)
+        if case .tooLarge = request.bodyState {
+            let limits = services.context.limits
+            let leastBytes = max(HTTPServerLimits().maxBodyBytes, limits.maxJSONBytes)
+            return reject(exchange, .messageTooLarge(leastBytes, max: limits.maxMessageBytes))
+        }
+        admit(caller, on: exchange) { [self, body = request.body] in
+            switch method.handler {
+            case .unary(let serve): call(method, serve, body, caller, on: exchange)
+            case .stream(let open): stream(method, open, body, caller, on: exchange)
+            }
+        }
+    }
+
+    private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
+        guard let calls = services.context.shared.jsonCalls else { return start() }
+        let wait = caller.waitForTurn(at: calls, on: exchange.eventLoop) { permit in
+            caller.slot = permit
+            start()
+        }
+        // The wait has no time limit, so a client that has half-closed counts as gone.
+        if wait != nil { exchange.onInputClosed { exchange.abort() } }
+    }
+
+    private func reject(_ exchange: HTTPExchange, _ error: V3Error) {
+        exchange.respond(error.code.status, .json, body: error.body(hasCodeLast: hasCodeLast))
+    }
+
+    /// Methods that wait for other clients without a time limit.
+    private static let waitingMethods: Set<String> = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
+
+    private func call(
+        _ method: V3Method, _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void, _ body: ByteBuffer,
+        _ caller: V3Caller, on exchange: HTTPExchange
+    ) {
+        // A client that has disconnected looks like one that has only half-closed. The latter gets its response if that takes
+        // bounded time. Otherwise the call is cancelled, so that a disconnected client cannot acquire a lock later.
+        exchange.onInputClosed { [services] in
+            let isWaiting = Self.waitingMethods.contains(method.name)
+            guard exchange.isOpen, isWaiting || services.context.replica.status.leader == 0 else { return }
+            caller.cancel()
+            self.reject(exchange, isWaiting ? .cancelled : .noLeader)
+        }
+        let decoder = JSONRequestDecoder(
+            context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: false)
+        decoder.decode(body) { decoded in
+            switch decoded {
+            case .failure(let error):
+                caller.slot = nil
+                self.reject(exchange, error)
+            case .success(let messages):
+                // An empty body is a message without fields.
+                serve(messages.first ?? ByteBuffer(), caller) { result in
+                    caller.clearCancelHandlers()
+                    caller.slot = nil
+                    switch result {
+                    case .success(let response): self.respond(response, method.json, to: caller, on: exchange)
+                    case .failure(let error): self.reject(exchange, error)
+                    }
+                }
+            }
+        }
+    }
+
+    private func stream(
+        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ body: ByteBuffer,
+        _ caller: V3Caller,
+        on exchange: HTTPExchange
+    ) {
+        // The connection does this itself once the response has started, but an election may never have anything to report.
+        exchange.onInputClosed { exchange.abort() }
+        let decoder = JSONRequestDecoder(
+            context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        var rest = body
+        let batch = JSONObjects.takeBatch(from: &rest)
+        decoder.decode(batch) { [self, rest] decoded in
+            switch decoded {
+            case .failure(let error):
+                caller.slot = nil
+                self.reject(exchange, error)
+            case .success(let messages):
+                begin(JSONStream(exchange, caller, method.json), open, decoder).addAll(messages, followedBy: rest)
+            }
+        }
+    }
+
+    private func begin(
+        _ stream: JSONStream, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ decoder: JSONRequestDecoder
+    ) -> JSONStreamInput {
+        let input = JSONStreamInput(decoder, stream)
+        decoder.exchange.onClose { [caller = decoder.caller] in
+            caller.cancel()
+            stream.close()
+        }
+        let requestStream = services.open(open, decoder.caller, stream)
+        if !stream.hasEnded { stream.requestStream = requestStream }
+        return input
+    }
+
+    /// Converting a megabyte takes as long as many requests, so a large response is converted on another thread.
+    private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, to caller: V3Caller, on exchange: HTTPExchange) {
+        let count = response.readableBytes
+        if count <= Self.maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
+        // The request may have taken effect, which a timeout error allows for.
+        guard caller.reservation != nil || exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
+        exchange.hold(caller.reservation.take())
+        // The response exists now, so a half-close no longer needs to cancel the call.
+        exchange.onInputClosed {}
+        let report = caller.report.take()
+        // The report must not keep the response, which the memory budget stops counting once it is converted.
+        report?.summarize()
+        exchange.onClose {
+            caller.cancel()
+            report?.finish()
+        }
+        let charge = exchange.account.budget.cappedCharge(response.allocatedBytes)
+        exchange.chargeBuffered(charge)
+        // The decoded message, and two copies of its base64.
+        exchange.runOffLoop(reserving: 4 * count, for: .responseEncoding, of: caller) {
+            json.encodeResponse(response)
+        } then: { text in
+            exchange.chargeBuffered(-charge)
+            exchange.respond(.ok, .json, body: text, sent: { report?.finish() })
+        }
+    }
+
+    private static let maxOnLoopBytes = 32 << 10
+
+    package static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
+        let caller = V3Caller(
+            address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
+            token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],
+            requiresLeader: request.bytes(of: .hasLeader).map { $0 == Array("true".utf8) } ?? false)
+        caller.apiVersion = request.bytes(of: .clientAPIVersion).map { String(decoding: $0, as: UTF8.self) }
+        return caller
+    }
+
+    /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its clients,
+    /// and a web page can make a browser present the user's.
+    private static func isCertificateTrusted(_ request: HTTPRequest) -> Bool {
+        !request.commonName.isEmpty && request.bytes(of: .origin) == nil
+            && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
+    }
+
+    private func upgradeToWebSocket(
+        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ socket: WebSocketUpgrade,
+        _ caller: V3Caller, on exchange: HTTPExchange
+    ) {
+        let context = services.context
+        if context.authorizer.needsVerification(caller) {
+            return context.authorizer.verifyToken(of: caller) { [self] in
+                guard exchange.isOpen else { return }
+                upgradeToWebSocket(method, open, socket, caller, on: exchange)
+            }
+        }
+        let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        // The large messages of an anonymous client would not be parsed, so they are not buffered either.
+        let isAnonymous = !context.authorizer.needsCatchUp(for: caller) && decoder.authenticate() != nil
+        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : context.limits.maxJSONBytes
+        let session = WebSocketSession(exchange, maxMessageBytes: maxBytes)
+        let stream = JSONStream(exchange, caller, method.json, socket: session)
+        let input = begin(stream, open, decoder)
+        session.onMessage = { [weak input] in input?.add(text: $0) }
+        session.onClose = { [weak stream] in stream?.abort(nil) }
+        exchange.switchProtocols(fields: socket.writeFields, handlers: session.makeHandlers())
+    }
+}
+
+/// A client's WebSocket upgrade request (RFC 6455 §4.2).
+struct WebSocketUpgrade {
+    private let key: String
+    /// Browsers cannot set custom headers, so a token is sent as the subprotocol after `Bearer`.
+    private let protocols: [String]
+
+    /// Returns nil if the request is not a WebSocket upgrade.
+    init?(_ request: HTTPRequest) {
+        var (isUpgrade, key, protocols): (Bool, String?, [String]) = (false, nil, [])
+        for (name, value) in request.allFields {
+            switch name.lowercased() {
+            case "upgrade": isUpgrade = value.lowercased() == "websocket"
+            case "sec-websocket-key": key = value
+            case "sec-websocket-protocol":
+                protocols = value.split(separator: ",", maxSplits: 2).map { Blanks.trimmed(String($0)) }
+            default: break
+            }
+        }
+        guard isUpgrade, let key else { return nil }
+        (self.key, self.protocols) = (key, protocols)
+    }
+
+    var token: [UInt8]? { protocols.count == 2 && protocols[0] == "Bearer" ? Array("Bearer \(protocols[1])".utf8) : nil }
+
+    func writeFields(_ fields: inout ByteBuffer) {
+        let accept = Insecure.SHA1.hash(data: Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
+        fields.writeString(
+            "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: \(Data(accept).base64EncodedString())\r\n")
+        if protocols.first == "Bearer" { fields.writeStaticString("Sec-WebSocket-Protocol: Bearer\r\n") }
+    }
+}

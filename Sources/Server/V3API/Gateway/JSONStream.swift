@@ -1,0 +1,145 @@
+import APICommon
+import HTTPTransport
+import NIOCore
+
+/// Writes the responses of a streaming call as JSON: as lines in a chunked HTTP response, or one per WebSocket frame.
+final class JSONStream: ResponseStream {
+    /// The handler of the call's requests.
+    var requestStream: (any RequestStream)?
+    /// Resumed when the client has read its responses.
+    var input: JSONStreamInput?
+
+    private let exchange: HTTPExchange
+    private let caller: V3Caller
+    private let json: JSONTranscoder
+    /// Nil if the responses are lines of an HTTP response.
+    private let socket: WebSocketSession?
+    private var hasSentHeaders: Bool
+    private(set) var hasEnded = false
+    private var pending = ByteBuffer()
+    /// Bytes passed to the connection but not yet written to the socket.
+    private var unsentBytes = 0
+    private var wasFull = false
+    private var isRetryScheduled = false
+    /// The calls of `pauseRequests` without a `resumeRequests`.
+    private var pauses = 0
+
+    /// Above this, the replica produces no more events and the client's requests wait. The memory budget closes a stalled client.
+    private static let highWatermark = 256 << 10
+    /// The memory budget sees responses only once they are flushed, so no more than this is batched.
+    private static let maxUnflushedBytes = 16 << 10
+
+    init(_ exchange: HTTPExchange, _ caller: V3Caller, _ json: JSONTranscoder, socket: WebSocketSession? = nil) {
+        self.exchange = exchange
+        self.caller = caller
+        self.json = json
+        self.socket = socket
+        hasSentHeaders = socket != nil
+    }
+
+    var isWritable: Bool {
+        guard unsentBytes + pending.readableBytes < Self.highWatermark else {
+            wasFull = true
+            return false
+        }
+        if exchange.account.mayStream { return true }
+        if isRetryScheduled { return false }
+        isRetryScheduled = true
+        exchange.account.budget.retryLater { [weak self] in
+            self?.isRetryScheduled = false
+            self?.resume()
+        }
+        return false
+    }
+
+    /// Further requests have to wait, because the handler has paused them or the client has unread responses.
+    var isBacklogged: Bool { pauses > 0 || unsentBytes > 0 && !isWritable }
+
+    func pauseRequests() { pauses += 1 }
+
+    func resumeRequests() {
+        pauses -= 1
+        let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        exchange.eventLoop.execute { stream.value.input?.feed() }
+    }
+
+    func chargeState(_ bytes: Int) { exchange.chargeState(bytes) }
+
+    func send(_ message: ByteBuffer) {
+        if hasEnded { return }
+        caller.recordSent(message)
+        let text = json.encodeResponse(message)
+        pending.writeStaticString("{\"result\":")
+        pending.writeImmutableBuffer(text)
+        pending.writeStaticString(socket == nil ? "}\n" : "}")
+        if socket != nil { pushPending() }
+        if unsentBytes + pending.readableBytes > Self.maxUnflushedBytes { flush() }
+    }
+
+    func flush() {
+        if hasEnded { return }
+        if socket != nil { return exchange.flush() }
+        if pending.readableBytes == 0 { return }
+        begin(.ok)
+        pushPending()
+    }
+
+    func finish(_ error: V3Error?) {
+        if hasEnded { return }
+        caller.recordEnd(error)
+        close()
+        begin(error?.code.status ?? .ok)
+        if let error { pending.writeImmutableBuffer(error.line) }
+        if pending.readableBytes > 0 { pushPending() }
+        socket?.sendClose()
+        exchange.endStream()
+    }
+
+    /// Ends the call from the transport's side: its handler is cancelled first.
+    func abort(_ error: V3Error?) {
+        if let error { caller.recordEnd(error) }
+        caller.cancel()
+        finish(error)
+    }
+
+    /// Marks the stream as ended and releases its handlers.
+    func close() {
+        hasEnded = true
+        (requestStream, input) = (nil, nil)
+        caller.clearCancelHandlers()
+        caller.slot = nil
+    }
+
+    private func begin(_ status: HTTPStatus) {
+        if hasSentHeaders { return }
+        hasSentHeaders = true
+        exchange.startStream(status, .json)
+    }
+
+    private func pushPending() {
+        let chunk = pending
+        pending = ByteBuffer()
+        let count = chunk.readableBytes
+        unsentBytes += count
+        let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        if let socket {
+            socket.send(text: chunk) { stream.value.didSend(count) }
+        } else {
+            exchange.send(chunk) { isSent in if isSent { stream.value.didSend(count) } }
+        }
+    }
+
+    private func didSend(_ count: Int) {
+        unsentBytes -= count
+        guard wasFull, unsentBytes < Self.highWatermark / 2 else { return }
+        wasFull = false
+        // Defer to a later event-loop tick: this may run inside `send`, whose caller is in the middle of a response.
+        let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
+        exchange.eventLoop.execute { stream.value.resume() }
+    }
+
+    private func resume() {
+        input?.feed()
+        requestStream?.responsesBecameWritable()
+    }
+}

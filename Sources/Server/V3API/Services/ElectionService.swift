@@ -1,0 +1,216 @@
+import APICommon
+import EtcdProto
+import MVCC
+import NIOCore
+import ReplicaRuntime
+
+/// `v3electionpb.Election`. The candidate whose key under the election name was created first is the leader, and that key holds
+/// the proclaimed value.
+final class ElectionService {
+    private let context: ServiceContext
+    private let concurrency: Concurrency
+
+    private static let leaderMissing = V3Error(.unknown, "\"leader\" field must be provided")
+    private static let notLeader = V3Error(.unknown, "election: not leader")
+    private static let noLeader = V3Error(.unknown, "election: no leader")
+
+    init(_ context: ServiceContext) {
+        self.context = context
+        concurrency = Concurrency(context)
+    }
+
+    func campaign(_ request: V3electionpb_CampaignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        let (name, value) = (Array(request.name), Array(request.value))
+        context.resolveLease(request.lease, caller) { [self] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success(let lease): runCampaign(name, value, lease, caller, completion)
+            }
+        }
+    }
+
+    private func runCampaign(
+        _ name: [UInt8], _ value: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+    ) {
+        concurrency.claim(name, value: value, lease: lease, caller) { [self] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success(let claim):
+                concurrency.waitForEarlier(below: claim.prefix, createdUpTo: claim.created - 1, caller) { [self] error in
+                    if let error { return completion(.failure(error)) }
+                    concurrency.confirmOwnership(of: claim, otherwise: Self.notLeader, caller) {
+                        [context] result in
+                        // As in etcd, the header has the revision at which the campaign started.
+                        let header = context.header(claim.revision)
+                        completion(result.map { _ in .leadership(name, claim.key, created: claim.created, lease: lease, header) })
+                    }
+                }
+            }
+        }
+    }
+
+    func proclaim(_ request: V3electionpb_ProclaimRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        guard request.hasLeader else { return completion(.failure(Self.leaderMissing)) }
+        let leader = request.leader
+        if leader.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
+        // Without a lease, the key would never expire.
+        context.resolveLease(leader.lease, caller) { [self] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success(let lease):
+                proclaim(Array(leader.key), Array(request.value), created: leader.rev, lease: lease, caller) { [context] result in
+                    completion(result.map { ByteBuffer(header: context.header($0)) })
+                }
+            }
+        }
+    }
+
+    private func proclaim(
+        _ key: [UInt8], _ value: [UInt8], created: Int64, lease: Int64, _ caller: V3Caller,
+        _ body: @escaping (Result<Int64, V3Error>) -> Void
+    ) {
+        var put = PutRequest(key: key, value: value)
+        put.lease = lease
+        concurrency.change(Txn(compares: [Compare(KeyRange(key), .equal, .created(created))], success: [.put(put)]), caller) {
+            result in
+            body(result.flatMap { $0.succeeded ? .success($0.revision) : .failure(Self.notLeader) })
+        }
+    }
+
+    func resign(_ request: V3electionpb_ResignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        guard request.hasLeader else { return completion(.failure(Self.leaderMissing)) }
+        concurrency.delete(Array(request.leader.key), createdAt: request.leader.rev, caller) { [context] result in
+            completion(result.map { ByteBuffer(header: context.header($0)) })
+        }
+    }
+
+    func leader(_ request: V3electionpb_LeaderRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        concurrency.read(Concurrency.range(below: Concurrency.prefix(Array(request.name)), order: .ascending), caller) {
+            [context] result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success((nil, _)): completion(.failure(Self.noLeader))
+            case .success((let state?, let revision)): completion(.success(.leader(state, context.header(revision))))
+            }
+        }
+    }
+}
+
+/// `Election.Observe`: streams each new leader and each value that it proclaims.
+final class ObserveCall: RequestStream {
+    private let context: ServiceContext
+    private let concurrency: Concurrency
+    private let caller: V3Caller
+    private let responseStream: any ResponseStream
+    private var prefix: [UInt8]?
+    /// The latest value while the client is not reading. Intermediate values are skipped so that they do not accumulate.
+    private var unsent: (state: KeyValue, revision: Int64)?
+
+    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+        self.context = context
+        concurrency = Concurrency(context)
+        self.caller = caller
+        self.responseStream = responseStream
+    }
+
+    func receive(_ message: ByteBuffer) {
+        guard prefix == nil else { return }
+        do throws(V3Error) {
+            prefix = Concurrency.prefix(Array(try V3electionpb_LeaderRequest(decoding: message).name))
+            responseStream.chargeState(3 * message.readableBytes)
+            readLeader()
+        } catch {
+            responseStream.finish(error)
+        }
+    }
+
+    private func readLeader() {
+        guard let prefix, !caller.isCancelled else { return }
+        concurrency.read(Concurrency.range(below: prefix, order: .ascending), caller) { [self] result in
+            switch result {
+            case .failure(let error): responseStream.finish(error)
+            case .success((nil, let revision)): waitForCandidate(prefix, since: revision + 1)
+            case .success((let state?, let revision)):
+                send(state, revision)
+                watchLeader(state.key, since: revision + 1)
+            }
+        }
+    }
+
+    private func waitForCandidate(_ prefix: [UInt8], since: Int64) {
+        KeyWatch.start(context, KeyRange(prefix, .end(ofPrefix: prefix)), since: since, caller) { [self] update in
+            switch update {
+            case .ended(let error):
+                responseStream.finish(error.withoutCode)
+                return false
+            case .missed:
+                readLeader()
+                return false
+            case .event(let event, _):
+                if event.isDeletion { return true }
+                send(event.state, event.state.modified)
+                watchLeader(event.state.key, since: event.state.modified + 1)
+                return false
+            }
+        }
+    }
+
+    private func watchLeader(_ key: [UInt8], since: Int64) {
+        KeyWatch.start(context, KeyRange(key), since: since, caller) { [self] update in
+            switch update {
+            case .ended(let error):
+                responseStream.finish(error.withoutCode)
+                return false
+            case .missed:
+                readLeader()
+                return false
+            case .event(let event, let revision):
+                if event.isDeletion {
+                    readLeader()
+                    return false
+                }
+                send(event.state, revision)
+                return true
+            }
+        }
+    }
+
+    func responsesBecameWritable() {
+        guard let (state, revision) = unsent else { return }
+        unsent = nil
+        send(state, revision)
+    }
+
+    private func send(_ state: KeyValue, _ revision: Int64) {
+        guard responseStream.isWritable else {
+            unsent = (state, revision)
+            return
+        }
+        unsent = nil
+        responseStream.send(.leader(state, context.header(revision)))
+        responseStream.flush()
+    }
+}
+
+extension ByteBuffer {
+    /// Encodes a `CampaignResponse`, with the leader key that proves leadership.
+    fileprivate static func leadership(_ name: [UInt8], _ key: [UInt8], created: Int64, lease: Int64, _ header: V3Header)
+        -> ByteBuffer
+    {
+        var leader = ByteBuffer()
+        leader.writeField(1, name)
+        leader.writeField(2, key)
+        leader.writeField(3, created)
+        leader.writeField(4, lease)
+        var buffer = ByteBuffer(header: header)
+        buffer.writeMessageHead(2, bytes: leader.readableBytes)
+        buffer.writeImmutableBuffer(leader)
+        return buffer
+    }
+
+    fileprivate static func leader(_ state: KeyValue, _ header: V3Header) -> ByteBuffer {
+        var buffer = ByteBuffer(header: header)
+        buffer.writeKeyValue(2, state)
+        return buffer
+    }
+}

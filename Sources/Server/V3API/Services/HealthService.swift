@@ -1,0 +1,34 @@
+import APICommon
+import EtcdProto
+import NIOCore
+
+/// `grpc.health.v1.Health`. Any member that can respond reports SERVING; use `/readyz` or a read to check for a leader.
+enum HealthService {
+    static func check(_ request: Grpc_Health_V1_HealthCheckRequest, _ caller: V3Caller, _ completion: UnaryCompletion) {
+        guard request.service.isEmpty else { return completion(.failure(V3Error(.notFound, "unknown service"))) }
+        completion(.success(state(isKnown: true)))
+    }
+
+    fileprivate static func state(isKnown: Bool) -> ByteBuffer {
+        var message = Grpc_Health_V1_HealthCheckResponse()
+        message.status = isKnown ? .serving : .serviceUnknown
+        return message.encoded
+    }
+}
+
+/// `Health.Watch`: sends the status once, since it cannot change while the stream is open.
+final class HealthWatchCall: RequestStream {
+    private let responseStream: any ResponseStream
+
+    init(_ responseStream: any ResponseStream) { self.responseStream = responseStream }
+
+    func receive(_ message: ByteBuffer) {
+        do throws(V3Error) {
+            responseStream.send(
+                HealthService.state(isKnown: try Grpc_Health_V1_HealthCheckRequest(decoding: message).service.isEmpty))
+            responseStream.flush()
+        } catch {
+            responseStream.finish(error)
+        }
+    }
+}

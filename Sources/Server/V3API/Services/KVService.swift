@@ -1,0 +1,206 @@
+import APICommon
+import MVCC
+import NIOCore
+import ReplicaCore
+import ReplicaRuntime
+
+/// `etcdserverpb.KV`: ranges, puts, deletions, transactions and compaction.
+final class KVService {
+    private let context: ServiceContext
+
+    init(_ context: ServiceContext) { self.context = context }
+
+    func range(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let (request, isSerializable) = try KVRequests.range(message)
+            try context.authorizer.checkPermissions(of: caller, to: .range(request))
+            context.noteRequest(.range(request), isReadOnly: true, by: caller)
+            read(.range(request), isSerializable: isSerializable, caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func put(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let request = try KVRequests.put(message)
+            try context.authorizer.checkPermissions(of: caller, to: .put(request))
+            try checkSize(message)
+            try context.checkAlarms(adds: message.readableBytes)
+            change(.put(request), caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func deleteRange(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let request = try KVRequests.delete(message)
+            try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+            try checkSize(message)
+            try context.checkAlarms(adds: nil)
+            if request.range.end == .single { return change(.delete(request), caller, completion) }
+            countKeys(in: request.range, caller) { [self] count in
+                do throws(V3Error) {
+                    try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+                    try context.checkAlarms(adds: nil)
+                    if let count { try checkSpace(toDelete: count) }
+                    change(.delete(request), caller, completion)
+                } catch { completion(.failure(error)) }
+            }
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    /// Applying a deletion counts its keys, and later writes wait for that. A read counts them beside other requests, and leaves
+    /// the counts in an index.
+    ///
+    /// - Parameter proceed: Gets nil if the read failed or took too long.
+    private func countKeys(in range: KeyRange, _ caller: V3Caller, then proceed: @escaping (Int64?) -> Void) {
+        var count = RangeRequest(range)
+        count.isCountOnly = true
+        var (token, isWaiting) = (RequestToken.completed, true)
+        func finish(_ count: Int64?) {
+            guard isWaiting else { return }
+            isWaiting = false
+            proceed(count)
+        }
+        let timer = context.loop.assumeIsolated().scheduleTask(in: Self.maxCountTime) { [kv = context.kv] in
+            kv.withdraw(token)
+            finish(nil)
+        }
+        context.kv.readAll(ReadCursor(.range(count), client: caller.address), isSerializable: true) {
+            token = $0
+        } completion: { result in
+            timer.cancel()
+            if case .done(.range(let found), _) = result { finish(found.count) } else { finish(nil) }
+        }
+        guard isWaiting else { return }
+        caller.onCancel { [kv = context.kv] in
+            isWaiting = false
+            timer.cancel()
+            kv.withdraw(token)
+        }
+    }
+
+    /// A read has no timeout of its own once it runs.
+    private static let maxCountTime = TimeAmount.seconds(30)
+
+    /// A deletion is written in one transaction. If that does not fit on the disk after the entry is committed, the member can write
+    /// nothing else, not even a compaction, until the disk is enlarged. Small deletions always pass, since they are how to make space.
+    private func checkSpace(toDelete count: Int64) throws(V3Error) {
+        guard count >= Self.minCheckedDeletion, let free = context.cluster.freeDiskBytes else { return }
+        let maxKeys = max(Int64(clamping: free / Self.bytesPerDeletion), Self.minCheckedDeletion - 1)
+        if count > maxKeys { throw .deletionTooLarge(keys: count, maxKeys: maxKeys) }
+    }
+
+    private static let minCheckedDeletion: Int64 = 10_000
+    /// Enough for keys of 150 bytes. 95, 218 and 1,569 bytes were measured for keys of 16, 60 and 500.
+    private static let bytesPerDeletion: UInt64 = 512
+
+    func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            let request = try TxnRequest(message, limits: context.limits)
+            try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
+            guard request.writes else {
+                context.noteRequest(.txn(request.txn), isReadOnly: true, by: caller)
+                return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)
+            }
+            try checkSize(message)
+            try context.checkAlarms(adds: request.puts ? message.readableBytes : nil)
+            change(.txn(request.txn), caller, completion)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    func compact(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        do throws(V3Error) {
+            var revision: Int64 = 0
+            var isPhysical = false
+            var reader = ProtobufReader(message)
+            while let (field, value) = try reader.next() {
+                if field == 1 { revision = value.signed }
+                if field == 2 { isPhysical = value.isTrue }
+            }
+            // A revision below 1 is reported as compacted.
+            if revision <= 0 { throw .compacted }
+            try context.checkAlarms(adds: nil)
+            let token = context.kv.propose(.compact(revision: revision), client: caller.client) { [context] result in
+                let response = context.makeResponse(result) { _, header in ByteBuffer(header: header) }
+                guard isPhysical, case .success = response else { return completion(response) }
+                context.cluster.reclaimSpace(awaitsCompaction: true) { _ in completion(response) }
+            }
+            context.withdraw(token, onCancelOf: caller)
+        } catch {
+            completion(.failure(error))
+        }
+    }
+
+    private func checkSize(_ message: ByteBuffer) throws(V3Error) {
+        if message.readableBytes > context.limits.maxRequestBytes { throw .requestTooLarge }
+    }
+
+    private func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        PagedRead(operation, context, caller, UnaryReadResponse(context, completion)).start(isSerializable: isSerializable)
+    }
+
+    private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        context.noteRequest(operation, isReadOnly: false, by: caller)
+        let token = context.kv.propose(.operation(operation), client: caller.client) { [context] result in
+            if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
+            completion(
+                context.makeResponse(result) { outcome, header in
+                    if case .operation(let result) = outcome { result.encoded(header) } else { ByteBuffer(header: header) }
+                })
+        }
+        context.withdraw(token, onCancelOf: caller)
+    }
+}
+
+extension ServiceContext {
+    /// Notes an admitted request for `etclitectl top` and for the slow-request log.
+    func noteRequest(_ operation: Operation, isReadOnly: Bool, by caller: V3Caller) {
+        traffic.count(operation, by: caller)
+        (caller.trace.operation, caller.trace.isReadOnly) = (operation, isReadOnly)
+    }
+
+    /// Converts the result of a store request into a response with its header.
+    ///
+    /// - Parameter encode: Returns nil if the response exceeds the maximum message size.
+    func makeResponse<Value>(
+        _ result: MVCCResult<Value>, _ encode: (Value, V3Header) -> ByteBuffer?
+    ) -> Result<ByteBuffer, V3Error> {
+        Result { () throws(V3Error) in
+            let (value, revision) = try result.get()
+            guard let response = encode(value, header(revision)) else { throw .responseTooLarge }
+            return response
+        }
+    }
+
+    /// Withdraws the request if the caller cancels, so that no further work starts for it.
+    package func withdraw(_ token: RequestToken, onCancelOf caller: V3Caller) {
+        if token == .completed { return }
+        caller.onCancel { [kv] in kv.withdraw(token) }
+    }
+}
+
+extension MVCCResult {
+    package func get() throws(V3Error) -> (Value, revision: Int64) {
+        switch self {
+        case .done(let value, let revision): return (value, revision)
+        case .refused(let error, _): throw V3Error(error)
+        case .denied: throw .permissionDenied
+        case .unavailable(let reason): throw V3Error(reason)
+        }
+    }
+}
+
+extension ByteBuffer {
+    /// Creates a response that contains only the header.
+    init(header: V3Header) {
+        self = ByteBufferAllocator().buffer(capacity: header.fieldBytes)
+        writeHeader(header)
+    }
+}

@@ -1,0 +1,138 @@
+import APICommon
+import EtcdProto
+import MVCC
+import NIOCore
+import ReplicaCore
+
+/// `etcdserverpb.Maintenance`, except for snapshots, which `SnapshotCall` serves.
+final class MaintenanceService {
+    private let context: ServiceContext
+
+    init(_ context: ServiceContext) { self.context = context }
+
+    func status(_ request: Etcdserverpb_StatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        let status = context.replica.status
+        let bytes = context.cluster.storeBytes
+        var message = Etcdserverpb_StatusResponse()
+        let version = context.version
+        message.version = version.server
+        if version.isAtLeast(.etcd36) {
+            message.storageVersion = version.storage ?? ""
+            message.dbSizeQuota = Int64(clamping: context.cluster.maxStoreBytes)
+            message.downgradeInfo = Etcdserverpb_DowngradeInfo()
+        }
+        (message.dbSize, message.dbSizeInUse) = (Int64(clamping: bytes.total), Int64(clamping: bytes.inUse))
+        (message.leader, message.raftTerm) = (status.leader, status.term)
+        (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
+        message.isLearner = context.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
+        if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
+        message.errors += context.reportedAlarms.map {
+            "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") "
+        }
+        completion(.success(message.encoded(context.header)))
+    }
+
+    func alarm(_ request: Etcdserverpb_AlarmRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        // The method's rule covers the list of alarms. A change needs root.
+        MethodGuard(context: context, rule: request.action == .get ? .anyone : .root(.linearizable)).admit(caller) {
+            [context] error in
+            if let error { return completion(.failure(error)) }
+            let kind: MemberAlarm.Kind? =
+                switch request.alarm {
+                case .nospace: .noSpace
+                case .corrupt: .corrupt
+                case .none, .UNRECOGNIZED: nil
+                }
+            let found = context.cluster.alarms.filter { kind == nil || $0.kind == kind }
+            if request.action == .get {
+                return completion(
+                    .success(Self.alarms(context.reportedAlarms.filter { kind == nil || $0.kind == kind }, context.header)))
+            }
+            guard let kind else { return completion(.success(Self.alarms([], context.header))) }
+            // A request without a member ID applies to the cluster; the alarm is stored with the first member.
+            let member = request.memberID == 0 ? context.replica.members.first?.id ?? 0 : request.memberID
+            let alarm = MemberAlarm(member: member, kind: kind)
+            if case .UNRECOGNIZED = request.action { return completion(.success(Self.alarms([], context.header))) }
+            let isRaised = request.action == .activate
+            // An alarm is stored with its member, which must therefore exist.
+            if isRaised, !context.replica.members.contains(where: { $0.id == member }) {
+                return completion(.failure(.memberNotFound))
+            }
+            guard isRaised != found.contains(alarm) else {
+                return completion(.success(Self.alarms(isRaised ? [alarm] : [], context.header)))
+            }
+            context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
+                completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
+            }
+        }
+    }
+
+    private static func alarms(_ alarms: [MemberAlarm], _ header: V3Header) -> ByteBuffer {
+        var message = Etcdserverpb_AlarmResponse()
+        message.alarms = alarms.map { alarm in
+            var member = Etcdserverpb_AlarmMember()
+            (member.memberID, member.alarm) = (alarm.member, alarm.kind == .noSpace ? .nospace : .corrupt)
+            return member
+        }
+        return message.encoded(header)
+    }
+
+    /// Free space is reclaimed automatically. This call does it now, and erases the remains of deleted values.
+    func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        // etcd's response does not even have a header.
+        context.cluster.reclaimSpace(awaitsCompaction: false) { reason in
+            completion(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer()))
+        }
+    }
+
+    func hash(_ request: Etcdserverpb_HashRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        hash(revision: 0, caller, completion) { found, buffer in buffer.writeField(2, UInt64(found.hash)) }
+    }
+
+    func hashKV(_ request: Etcdserverpb_HashKVRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        hash(revision: max(0, request.revision), caller, completion) { found, buffer in
+            buffer.writeField(2, UInt64(found.hash))
+            // etcd reports -1 until the first compaction.
+            buffer.writeField(3, found.compacted > 0 ? found.compacted : -1)
+            buffer.writeField(4, found.revision)
+        }
+    }
+
+    private func hash(
+        revision: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion,
+        _ write: @escaping (MVCCHash, inout ByteBuffer) -> Void
+    ) {
+        caller.waitForTurn(at: context.shared.hashes, on: context.loop) { [context] permit in
+            context.cluster.hash(revision: revision) { result in
+                // The scan outlives a client that gives up.
+                defer { extendLifetime(permit) }
+                completion(
+                    context.makeResponse(result) { found, header in
+                        var buffer = ByteBuffer(header: header)
+                        write(found, &buffer)
+                        return buffer
+                    })
+            }
+        }
+    }
+
+    func moveLeader(_ request: Etcdserverpb_MoveLeaderRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        guard context.replica.status.isLeader else { return completion(.failure(.notLeader)) }
+        guard context.replica.members.contains(where: { $0.id == request.targetID && !$0.isLearner }) else {
+            return completion(.failure(.badTransferee))
+        }
+        context.cluster.moveLeadership(to: request.targetID) { [context] result in
+            switch result {
+            case .done: completion(.success(ByteBuffer(header: context.header)))
+            case .notLeader: completion(.failure(.notLeader))
+            case .badTarget: completion(.failure(.badTransferee))
+            case .unavailable(let reason): completion(.failure(V3Error(reason)))
+            }
+        }
+    }
+
+    /// The files are not in etcd's format, so there is no release to downgrade to.
+    func downgrade(_ request: Etcdserverpb_DowngradeRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        completion(.failure(request.action == .cancel ? .noDowngrade : .downgradeTargetInvalid))
+    }
+}

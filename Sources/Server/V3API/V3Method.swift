@@ -1,0 +1,69 @@
+import APICommon
+import GRPCTransport
+import NIOCore
+
+/// The response side of a streaming call, independent of the transport. Confined to the event loop.
+protocol ResponseStream: AnyObject {
+    /// False while the client is not reading (backpressure). Nothing is dropped; `RequestStream.responsesBecameWritable` signals
+    /// the end.
+    var isWritable: Bool { get }
+    /// Queues an encoded message until the next `flush` or `finish`.
+    func send(_ message: ByteBuffer)
+    func flush()
+    /// Ends the call. Later calls have no effect.
+    func finish(_ error: V3Error?)
+    /// Charges the memory budget for state that the handler keeps for this call; negative to release. The rest is released when
+    /// the call ends.
+    func chargeState(_ bytes: Int)
+    /// Stops the delivery of requests until a matching `resumeRequests`, so that a handler with many requests in progress slows
+    /// the client down instead of ending the call.
+    func pauseRequests()
+    /// Waiting requests are delivered in a later event-loop tick.
+    func resumeRequests()
+}
+
+extension ResponseStream {
+    func chargeState(_ bytes: Int) {}
+    func pauseRequests() {}
+    func resumeRequests() {}
+}
+
+/// The handler of a streaming call's requests. Cancellation is reported through the call's `V3Caller`.
+protocol RequestStream: AnyObject {
+    /// Receives an encoded message.
+    func receive(_ message: ByteBuffer)
+    /// The client has finished sending and still reads responses.
+    func inputEnded()
+    /// Called when `ResponseStream.isWritable` is true again after it was false.
+    func responsesBecameWritable()
+}
+
+extension RequestStream {
+    func inputEnded() {}
+    func responsesBecameWritable() {}
+}
+
+/// A v3 method: its handler and its JSON mapping. A class, so that a lookup copies nothing.
+final class V3Method {
+    enum Handler {
+        case unary((ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void)
+        case stream((V3Caller, any ResponseStream) -> any RequestStream)
+    }
+
+    /// The gRPC path, such as `/etcdserverpb.KV/Range`.
+    let name: String
+    /// The gateway paths under `/v3/`; empty for a gRPC-only method.
+    let paths: [String]
+    let handler: Handler
+    let json: JSONTranscoder
+    /// Classifies a request whose response may be large, for admission control; nil if responses are always small.
+    let classify: ((ByteBuffer) -> CallClass)?
+
+    init(name: String, paths: [String], handler: Handler, json: JSONTranscoder, classify: ((ByteBuffer) -> CallClass)?) {
+        self.name = name
+        self.paths = paths
+        self.handler = handler
+        self.json = json
+        self.classify = classify
+    }
+}
