@@ -87,18 +87,34 @@ let targets: [Target] = [
     .target(
         name: "Migrations", path: "migrations", exclude: ["README.md"],
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),
+    module("Storage/StorageFiles", ["CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
     module(
-        "Storage/Storage",
-        ["CZstd", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", algorithms, deque]),
+        "Storage/RaftLog", ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Members", "Codec", "History", algorithms]),
+    module(
+        "Storage/StateStore",
+        ["StorageFiles", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", algorithms, deque]),
+    module(
+        "Storage/StateTransfer",
+        ["StorageFiles", "RaftLog", "StateStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
+    module(
+        "Storage/HistoryStore",
+        [
+            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "Codec", "History",
+        ]),
+    module(
+        "Storage/Repair",
+        [
+            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
+            "Members", "Codec", "History",
+        ]),
     // Network and server.
     module(
         "Server/ReplicaRuntime",
         [
-            "Background", "Fairness", "Replication", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC",
-            "Auth",
-            "Members", "Codec", "History",
-            logging,
-            deque,
+            "Background", "Fairness", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
+            "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
+            logging, deque,
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/Background", ["Fairness"] + nio),
@@ -139,10 +155,8 @@ let targets: [Target] = [
         "Server/Server",
         [
             "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication",
-            "ReplicaCore", "ReplicaRuntime",
-            "PeerTransport",
-            "HTTPTransport",
-            "TLS", "Storage", "Recovery", "Raft", "V2Store", "Members", "Codec", "Manual", logging,
+            "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog", "StateStore",
+            "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec", "Manual", logging,
         ]
             + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.
@@ -152,15 +166,15 @@ let targets: [Target] = [
     module(
         "Testing/Simulation",
         [
-            "CSimulatedDisk", "Replication", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
-            "History",
+            "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
+            "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
         ]),
     module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", protobuf] + crypto),
     module(
         "Storage/Recovery",
         [
-            "GoCompat", "Storage", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
-            "Presentation",
+            "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "EtcdFormats",
+            "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "Presentation",
         ]),
     module("CLI/Manual"),
     module("CLI/Presentation", ["GoCompat", "History", "MVCC"]),
@@ -168,15 +182,14 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-            "Manual",
-            "MVCC", "History", "InspectProto", "Presentation", protobuf, subprocess,
+            "Manual", "MVCC", "History", "InspectProto", "Presentation", protobuf, subprocess,
         ]
             + nio),
     .target(
         name: "Utl",
         dependencies: [
-            "GoCompat", "Recovery", "Storage", "V2Store", "MVCC", "HTTPTransport", "TLS", "Manual", "History", "Presentation",
-            "Discovery", argumentParser,
+            "GoCompat", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair", "V2Store", "MVCC",
+            "HTTPTransport", "TLS", "Manual", "History", "Presentation", "Discovery", argumentParser,
         ]
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
@@ -198,12 +211,15 @@ let targets: [Target] = [
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests(
         "StorageTests",
-        ["TestSupport", "History", "Recovery", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
+        [
+            "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore",
+            "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
+        ]),
     tests(
         "ReplicaRuntimeTests",
         [
-            "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
-            "Codec",
+            "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "StorageFiles", "RaftLog", "StateStore",
+            "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
         ] + nio),
     tests("BackgroundTests", ["Background", "Fairness", .product(name: "NIOEmbedded", package: "swift-nio")] + nio),
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),
@@ -238,21 +254,22 @@ let targets: [Target] = [
     tests(
         "ServerTests",
         [
-            "GoCompat", "TestCertificates", "Server", "V3API", "ClientAPI", "Discovery", "TLS", "PeerTransport", "Codec",
-            logging,
+            "GoCompat", "TestCertificates", "Server", "V3API", "ClientAPI", "Discovery", "TLS", "PeerTransport", "Codec", logging,
         ] + nio),
     tests(
         "SimulationTests",
-        ["TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Codec"]),
+        [
+            "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "SQLite",
+            "Raft", "V2Store", "MVCC", "Codec",
+        ]),
     tests(
         "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Auth", "Codec"],
         exclude: ["etcd-3.4.tar.gz"]),
     tests(
         "RecoveryTests",
         [
-            "EtcdFormats", "Presentation", "TestSupport", "History", "Recovery", "Storage", "SQLite", "CSQLite", "Raft",
-            "V2Store", "MVCC",
-            "Members", "Codec",
+            "EtcdFormats", "Presentation", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore",
+            "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Members", "Codec",
         ]),
     tests(
         "CtlTests",
@@ -263,17 +280,16 @@ let targets: [Target] = [
     tests(
         "EndToEndTests",
         [
-            "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "Storage", "SQLite", "V2Store", "Codec",
-            "etclite",
+            "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
+            "SQLite", "V2Store", "Codec", "etclite",
         ] + nio,
         exclude: ["Clients", "Upgrade/prerelease.tar.gz"]),
     .target(
         name: "FuzzTargets",
         dependencies: [
             "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport",
-            "EtcdProto",
-            "Recovery", "History", "TLS", "TestCertificates", "CVFS",
-            "EtcdFormats", "Storage", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", protobuf,
+            "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles", "StateStore",
+            "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", protobuf,
         ] + nio + nioTLS + certificates,
         path: "Tests/FuzzTargets", swiftSettings: settings),
     program("fuzzer", ["FuzzTargets"], path: "tools/fuzzer"),

@@ -5,6 +5,9 @@ private enum Boundaries {
     static let system: Set<String> = ["Glibc", "Musl", "Synchronization"]
     static let network: Set<String> = ["NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging"]
 
+    /// The modules that own the files of a member.
+    static let storage: Set<String> = ["StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair"]
+
     /// Modules that may not even import the C library.
     static let pure: [String: Set<String>] = [
         "Raft": [], "V2Store": [], "Auth": ["MVCC"], "History": ["MVCC"], "MVCC": [], "Members": ["Raft"],
@@ -17,10 +20,21 @@ private enum Boundaries {
         [
             "Fairness": [], "Background": [], "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [],
             "SQLite": ["CSQLite", "CVFS"], "CZstd": [],
-            "Storage": ["CZstd", "History", "SQLite", "Migrations", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "StorageFiles": ["CZstd", "SQLite", "Migrations", "Raft", "Codec", "History"],
+            "RaftLog": ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Codec", "History"],
+            "StateStore": ["StorageFiles", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History"],
+            "StateTransfer": ["StorageFiles", "RaftLog", "StateStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
+            "HistoryStore": [
+                "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+                "History",
+            ],
+            "Repair": [
+                "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store", "MVCC",
+                "Auth", "Codec", "History",
+            ],
             "ReplicaRuntime": [
-                "History", "Replication", "ReplicaCore", "Storage", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth",
-                "Codec",
+                "History", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore",
+                "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],
             "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
             "HTTPTransport": ["CResolver", "TLS"],
@@ -44,16 +58,17 @@ private enum Boundaries {
             "CCrypt": [], "Bcrypt": ["CCrypt"],
             "Server": [
                 "APICommon", "V3API", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication", "ReplicaCore",
-                "ReplicaRuntime", "PeerTransport",
-                "HTTPTransport", "TLS", "Storage", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
+                "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog", "StateStore",
+                "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
             ],
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": [
-                "History", "CSimulatedDisk", "Replication", "ReplicaCore", "Storage", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+                "History", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
+                "StateTransfer", "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],
             "Recovery": [
-                "History", "Presentation", "Storage", "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth",
-                "Codec",
+                "History", "Presentation", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+                "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
@@ -83,7 +98,9 @@ private enum Boundaries {
         "GoCompat": system.union(["FoundationEssentials"]), "Bcrypt": ["Crypto"], "Background": network.union(system),
         "Replication": ["HeapModule"], "ReplicaCore": ["HeapModule"],
         "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
-        "Storage": system, "Recovery": system.union(["FoundationEssentials"]),
+        "StorageFiles": system, "RaftLog": system, "StateStore": system, "StateTransfer": system, "HistoryStore": system,
+        "Repair": system,
+        "Recovery": system.union(["FoundationEssentials"]),
         "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
         "ReplicaRuntime": network.union(system).union(["Dispatch"]),
         "TLS": network.union(system).union([
@@ -122,11 +139,13 @@ struct ModuleBoundaryTests {
 
     @Test("Only the storage modules import SQLite")
     func onlyStorageModulesImportSQLite() throws {
-        for module in SourceTree.modules where !["SQLite", "Storage", "Recovery", "CVFS"].contains(module) {
+        for module in SourceTree.modules where !Boundaries.storage.union(["SQLite", "Recovery", "CVFS"]).contains(module) {
             for file in SourceTree.files(ofModule: module) {
                 let imports = try SourceTree.imports(of: file)
                 #expect(!imports.contains("SQLite") && !imports.contains("CSQLite"), "\(file)")
-                if module.contains("API") || module == "HTTPTransport" { #expect(!imports.contains("Storage"), "\(file)") }
+                if module.contains("API") || module == "HTTPTransport" {
+                    #expect(Boundaries.storage.isDisjoint(with: imports), "\(file)")
+                }
             }
         }
         for file in SourceTree.files(in: "tools") { #expect(try !SourceTree.imports(of: file).contains("SQLite"), "\(file)") }

@@ -3,8 +3,11 @@ import Foundation
 import MVCC
 import Raft
 import Recovery
+import Repair
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 extension FuzzTarget {

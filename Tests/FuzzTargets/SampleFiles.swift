@@ -1,10 +1,12 @@
 import Codec
 import Foundation
 import History
+import HistoryStore
 import MVCC
 import Raft
 import ReplicaRuntime
-import Storage
+import StateStore
+import StorageFiles
 import V2Store
 
 /// A state database and a closed log segment in which both stores have the same keys.

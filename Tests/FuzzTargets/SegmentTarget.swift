@@ -1,9 +1,11 @@
 import Codec
 import Foundation
 import History
+import HistoryStore
 import MVCC
 import Raft
-import Storage
+import StateStore
+import StorageFiles
 import V2Store
 
 extension FuzzTarget {

@@ -1,10 +1,14 @@
 import Codec
 import History
+import HistoryStore
 import MVCC
 import Raft
+import RaftLog
 import Recovery
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import TestSupport
 import V2Store
 

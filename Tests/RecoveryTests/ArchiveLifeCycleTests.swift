@@ -1,7 +1,8 @@
 import History
+import HistoryStore
 import Raft
 import Recovery
-import Storage
+import StorageFiles
 import TestSupport
 import Testing
 

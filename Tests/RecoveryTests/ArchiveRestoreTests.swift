@@ -1,9 +1,11 @@
 import History
+import HistoryStore
 import MVCC
 import Raft
 import Recovery
 import SQLite
-import Storage
+import StateTransfer
+import StorageFiles
 import TestSupport
 import Testing
 

@@ -1,6 +1,5 @@
 import Recovery
 import SQLite
-import Storage
 import TestSupport
 import Testing
 

@@ -4,7 +4,9 @@ import Members
 import Raft
 import Recovery
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store

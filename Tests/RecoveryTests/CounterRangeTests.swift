@@ -2,7 +2,9 @@ import MVCC
 import Raft
 import Recovery
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import Testing
 
 @Suite("Backups with counters out of range")

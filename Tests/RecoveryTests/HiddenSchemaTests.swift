@@ -1,7 +1,10 @@
 import CSQLite
+import RaftLog
 import Recovery
+import Repair
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
 import Testing
 
 @Suite("Objects hidden in the schema")

@@ -1,8 +1,10 @@
 import History
+import HistoryStore
 import Raft
 import Recovery
 import SQLite
-import Storage
+import StateStore
+import StorageFiles
 import TestSupport
 import Testing
 

@@ -1,9 +1,10 @@
 import Codec
 import Foundation
 import Raft
+import RaftLog
 import Recovery
 import SQLite
-import Storage
+import StateStore
 import TestSupport
 import Testing
 import V2Store

@@ -1,7 +1,6 @@
 import Foundation
 import Raft
 import Recovery
-import Storage
 import Testing
 import V2Store
 

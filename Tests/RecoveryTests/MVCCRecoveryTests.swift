@@ -2,9 +2,12 @@ import Codec
 import MVCC
 import Presentation
 import Raft
+import RaftLog
 import Recovery
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import TestSupport
 import Testing
 

@@ -2,7 +2,9 @@ import Codec
 import MVCC
 import Members
 import Raft
-import Storage
+import RaftLog
+import StateStore
+import StorageFiles
 
 /// Builds the data directory of member 1 from a list of entries.
 struct MemberFixture {

@@ -1,8 +1,12 @@
 import Foundation
 import Raft
+import RaftLog
 import Recovery
+import Repair
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import Testing
 import V2Store
 

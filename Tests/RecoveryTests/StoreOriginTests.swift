@@ -3,7 +3,9 @@ import MVCC
 import Raft
 import Recovery
 import SQLite
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import TestSupport
 import Testing
 

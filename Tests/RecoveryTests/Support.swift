@@ -2,8 +2,10 @@ import Codec
 import Foundation
 import Members
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StateStore
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store

@@ -1,8 +1,10 @@
 import Codec
 import History
 import Raft
+import RaftLog
 import Recovery
-import Storage
+import StateTransfer
+import StorageFiles
 import Testing
 
 private typealias Fixture = MemberFixture

@@ -1,8 +1,9 @@
 import Codec
 import Raft
+import RaftLog
 import ReplicaRuntime
 import SQLite
-import Storage
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store

@@ -4,7 +4,7 @@ import Raft
 import ReplicaCore
 import ReplicaRuntime
 import SQLite
-import Storage
+import StateTransfer
 import TestSupport
 import Testing
 import V2Store

@@ -4,7 +4,7 @@ import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
-import Storage
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store

@@ -1,7 +1,8 @@
 import NIOCore
 import NIOPosix
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store

@@ -5,7 +5,7 @@ import NIOPosix
 import Raft
 import ReplicaCore
 import ReplicaRuntime
-import Storage
+import StorageFiles
 import Synchronization
 import Testing
 import V2Store

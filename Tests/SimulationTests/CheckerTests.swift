@@ -2,7 +2,6 @@ import Codec
 import MVCC
 import Raft
 import Simulation
-import Storage
 import Testing
 import V2Store
 

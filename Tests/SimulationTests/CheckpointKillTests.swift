@@ -1,7 +1,8 @@
 import Codec
 import Raft
 import Simulation
-import Storage
+import StateStore
+import StorageFiles
 import Testing
 import V2Store
 

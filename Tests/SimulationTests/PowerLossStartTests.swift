@@ -1,7 +1,9 @@
 import Codec
 import Raft
+import RaftLog
 import Simulation
-import Storage
+import StateStore
+import StorageFiles
 import Testing
 import V2Store
 

@@ -1,7 +1,8 @@
 import Codec
 import Raft
+import RaftLog
 import Simulation
-import Storage
+import StorageFiles
 import Testing
 
 @Suite("The log under power loss")

@@ -1,6 +1,5 @@
 import SQLite
 import Simulation
-import Storage
 import Testing
 
 @Suite("A simulated disk")

@@ -1,7 +1,9 @@
 import Codec
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StateStore
+import StorageFiles
 import TestSupport
 import V2Store
 

@@ -2,7 +2,8 @@ import FoundationEssentials
 import HTTPTransport
 import NIOPosix
 import Recovery
-import Storage
+import StateTransfer
+import StorageFiles
 import TLS
 
 /// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Glibc
 import Recovery
-import Storage
+import StorageFiles
 
 /// A backup on standard input or output, which the command line names `-`.
 ///

@@ -5,7 +5,6 @@ import Logging
 import NIOCore
 import NIOPosix
 import ReplicaRuntime
-import Storage
 
 /// The server's entry point: parses the options, starts the components, serves until a signal arrives, and shuts down gracefully.
 package enum EtcliteServer {

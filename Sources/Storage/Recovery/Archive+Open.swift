@@ -1,7 +1,8 @@
 import Glibc
 import History
+import HistoryStore
 import Presentation
-import Storage
+import StorageFiles
 
 extension Archive {
     /// Like `init`, but explains why a path is no archive.

@@ -1,6 +1,9 @@
 import History
+import HistoryStore
 import Presentation
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// A point-in-time restore from an archive. Creating it only chooses the state, so that the operator can see that first.
 package struct ArchiveRestore {

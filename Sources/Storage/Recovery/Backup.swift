@@ -1,5 +1,6 @@
 import Glibc
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// Creates and verifies backups. A backup is a single file that the `sqlite3` shell can open.
 package enum Backup {

@@ -1,4 +1,7 @@
-import Storage
+import HistoryStore
+import Repair
+import StateTransfer
+import StorageFiles
 
 /// Full verification of a data directory.
 package enum Check {

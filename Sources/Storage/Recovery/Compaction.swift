@@ -1,5 +1,9 @@
+import HistoryStore
 import Raft
-import Storage
+import RaftLog
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// Offline compaction: copies a data directory with the same identity, state and history, but without the applied log entries.

@@ -1,5 +1,7 @@
 import Glibc
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// Returns the free pages of a stopped member's state database to the file system and erases its deleted rows, in place.
 package enum Defragmentation {

@@ -1,4 +1,4 @@
-import Storage
+import StorageFiles
 
 extension Restore {
     /// Backs up a data directory into a new data directory for a new single-member cluster. A server may be running on the

@@ -1,5 +1,8 @@
 import Glibc
-import Storage
+import RaftLog
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// Creates a member atomically: builds it in a work directory, runs the server's startup checks, fsyncs it, and renames it.
 ///

@@ -1,6 +1,9 @@
+import HistoryStore
 import Members
 import Raft
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// The identity and state of a data directory, after applying in memory the entries that are known to be committed.

@@ -1,7 +1,9 @@
 import Auth
 import EtcdFormats
 import Glibc
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// Exports the v3 keys, with their history, leases, users and roles, as an etcd snapshot that `etcdutl` can restore.
 ///

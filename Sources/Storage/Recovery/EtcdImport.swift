@@ -2,7 +2,9 @@ import Auth
 import Bcrypt
 import EtcdFormats
 import Raft
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// Converts etcd's data into an etclite backup: v2 keys with their indexes, and v3 keys with their revisions, versions,

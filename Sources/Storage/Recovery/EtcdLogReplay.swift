@@ -1,7 +1,8 @@
 import Auth
 import EtcdFormats
 import MVCC
-import Storage
+import StateStore
+import StorageFiles
 
 /// Applies the v3 requests that are in etcd's log but not yet in its database.
 ///

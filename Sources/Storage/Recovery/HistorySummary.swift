@@ -1,5 +1,7 @@
 import History
-import Storage
+import HistoryStore
+import StateStore
+import StorageFiles
 
 /// The extent of a member's history, or of one timeline of an archive.
 package struct HistorySummary: Sendable {

@@ -1,6 +1,6 @@
 import History
+import HistoryStore
 import MVCC
-import Storage
 import V2Store
 
 /// Reads both stores of a `StoreView` at one moment.

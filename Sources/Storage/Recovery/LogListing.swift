@@ -1,9 +1,13 @@
 import Auth
 import Codec
 import History
+import HistoryStore
 import MVCC
 import Raft
-import Storage
+import RaftLog
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// Lists the entries of a Raft log and of its history, with their outcomes and optional filters.

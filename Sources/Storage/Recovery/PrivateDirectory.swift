@@ -1,4 +1,4 @@
-import Storage
+import StorageFiles
 
 /// A temporary directory for intermediate files, accessible only to its owner.
 enum PrivateDirectory {

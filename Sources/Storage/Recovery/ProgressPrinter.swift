@@ -1,5 +1,4 @@
 import Glibc
-import Storage
 import Synchronization
 
 /// Prints the progress of a command: nothing during the first second, then one line per second, until it is released.

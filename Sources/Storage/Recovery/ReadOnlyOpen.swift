@@ -1,6 +1,8 @@
 import Glibc
+import HistoryStore
 import Raft
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// Validates and opens data directories and backups for read-only access.
 package enum ReadOnlyOpen {

@@ -1,4 +1,4 @@
-import Storage
+import StorageFiles
 
 /// An error from an operation on a data directory or a backup.
 package enum RecoveryError: Error, CustomStringConvertible, Sendable {

@@ -1,7 +1,11 @@
 import Codec
 import History
+import HistoryStore
 import Raft
-import Storage
+import RaftLog
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// Rebuilds the state database of a data directory from its history and the committed entries of its log, in a new directory.

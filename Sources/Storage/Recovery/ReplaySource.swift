@@ -1,8 +1,12 @@
 import Codec
 import History
+import HistoryStore
 import Presentation
 import Raft
-import Storage
+import RaftLog
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// The input of a replay: the log and the history of a data directory and, if readable, its state database.

@@ -1,6 +1,8 @@
 import Members
 import Raft
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// Creates a data directory from a backup. The result is a member of a new cluster that has the keys of the old one.

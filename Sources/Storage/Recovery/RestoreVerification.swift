@@ -1,6 +1,8 @@
 import Glibc
 import History
-import Storage
+import HistoryStore
+import StateTransfer
+import StorageFiles
 
 /// Proves that an archive or a backup can be restored, by restoring it into a scratch directory.
 package struct RestoreVerification: Sendable {

@@ -1,6 +1,10 @@
 import Codec
+import HistoryStore
 import Raft
-import Storage
+import RaftLog
+import Repair
+import StateTransfer
+import StorageFiles
 
 /// Creates a new single-member cluster from what is readable in a damaged data directory or backup.
 package struct Salvage: Sendable {

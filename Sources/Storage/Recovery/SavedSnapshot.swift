@@ -1,7 +1,9 @@
 import Codec
 import EtcdFormats
 import MVCC
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// The file that one of etcdutl's commands names: an etclite backup, or a database in etcd's format.
 package struct SavedSnapshot {

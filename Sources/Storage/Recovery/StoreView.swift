@@ -1,7 +1,10 @@
 import History
+import HistoryStore
 import MVCC
 import Presentation
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// A read-only view of the keys and the history in a data directory, a backup or an archive, as of the moment it was opened.
 ///

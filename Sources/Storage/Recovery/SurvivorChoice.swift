@@ -1,6 +1,7 @@
 import Members
 import Raft
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// A member's data directory as a candidate for `--force-new-cluster`.
 package struct Survivor: Sendable {

@@ -4,7 +4,7 @@ import FoundationEssentials
 import GoCompat
 import Members
 import Raft
-import Storage
+import StorageFiles
 import V2Store
 
 /// The internal keys of etcd's v2 store: members and cluster version under `/0`, users and roles under `/2`.

@@ -1,7 +1,7 @@
 import Codec
 import MVCC
 import Raft
-import Storage
+import StateStore
 import V2Store
 
 /// All checkers of a run, and the first violation that they found.

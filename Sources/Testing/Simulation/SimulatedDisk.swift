@@ -1,5 +1,5 @@
 import CSimulatedDisk
-import Storage
+import StorageFiles
 
 /// The disks of all simulated hosts, for the thread that created this object. `simulated_disk.h` describes the failure model.
 package final class SimulatedDisk {

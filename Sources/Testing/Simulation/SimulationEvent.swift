@@ -1,7 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
-import Storage
+import StorageFiles
 
 /// One incarnation of a member's process. Events for an earlier incarnation are dropped.
 package struct MemberProcess: Hashable, Sendable {

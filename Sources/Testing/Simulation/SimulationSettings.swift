@@ -1,5 +1,5 @@
+import HistoryStore
 import Raft
-import Storage
 
 /// The parameters of a run: sizes, speeds and enabled faults. They are drawn once from the seed, so that each seed explores a
 /// different corner (swarm testing).

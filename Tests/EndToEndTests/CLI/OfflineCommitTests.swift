@@ -1,6 +1,7 @@
 import Codec
 import Foundation
-import Storage
+import RaftLog
+import StorageFiles
 import Testing
 import V2Store
 

@@ -1,5 +1,5 @@
 import Foundation
-import Storage
+import StateStore
 
 /// Damages the state database of a data directory.
 enum Damage: CaseIterable {

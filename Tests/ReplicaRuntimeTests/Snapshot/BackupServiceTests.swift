@@ -1,6 +1,5 @@
 import Codec
 import ReplicaCore
-import Storage
 import TestSupport
 import Testing
 

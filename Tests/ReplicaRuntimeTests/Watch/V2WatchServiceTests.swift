@@ -1,7 +1,6 @@
 import Codec
 import Raft
 import ReplicaRuntime
-import Storage
 import TestSupport
 import Testing
 import V2Store

@@ -1,7 +1,9 @@
 import Background
 import Glibc
 import NIOPosix
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import TestSupport
 import Testing
 

@@ -3,7 +3,8 @@ import Background
 import Glibc
 import NIOPosix
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 import TestSupport
 import Testing
 

@@ -4,7 +4,7 @@ import SQLite
 import TestSupport
 import Testing
 
-@testable import Storage
+@testable import RaftLog
 
 @Suite("Prefetching for the log's checkpoints")
 struct CheckpointPrefetchTests {

@@ -1,6 +1,8 @@
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StateStore
+import StorageFiles
 import TestSupport
 import Testing
 

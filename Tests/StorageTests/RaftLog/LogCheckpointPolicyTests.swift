@@ -1,4 +1,5 @@
-import Storage
+import RaftLog
+import StorageFiles
 import Testing
 
 @Suite("Checkpoint policy of the log")

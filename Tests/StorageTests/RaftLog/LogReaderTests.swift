@@ -1,8 +1,9 @@
 import Codec
 import Members
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StorageFiles
 import TestSupport
 import Testing
 

@@ -1,7 +1,8 @@
 import Codec
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StorageFiles
 import TestSupport
 import Testing
 

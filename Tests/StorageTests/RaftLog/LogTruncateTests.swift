@@ -1,7 +1,9 @@
 import Codec
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StateTransfer
+import StorageFiles
 import Synchronization
 import TestSupport
 import Testing

@@ -1,6 +1,7 @@
 import Raft
+import RaftLog
 import SQLite
-import Storage
+import StorageFiles
 import TestSupport
 import Testing
 

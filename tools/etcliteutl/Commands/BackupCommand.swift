@@ -1,7 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
 import Recovery
-import Storage
+import StateTransfer
+import StorageFiles
 import TLS
 
 struct BackupCommand: AsyncParsableCommand {

@@ -1,6 +1,6 @@
 import ArgumentParser
 import Recovery
-import Storage
+import Repair
 
 struct CheckCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -3,7 +3,8 @@ import History
 import MVCC
 import Presentation
 import Recovery
-import Storage
+import StateStore
+import StorageFiles
 
 private let storeChoice = "Without --v2 or --v3, reads the store that has matching keys, and v3 if both have."
 

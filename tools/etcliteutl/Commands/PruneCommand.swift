@@ -1,8 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
 import GoCompat
+import HistoryStore
 import Recovery
-import Storage
+import StorageFiles
 
 struct PruneCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,6 @@
 import ArgumentParser
 import Recovery
-import Storage
+import StateTransfer
 
 struct ReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Discovery
+import HistoryStore
 import Recovery
-import Storage
 
 struct RestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -2,7 +2,8 @@ import ArgumentParser
 import History
 import Presentation
 import Recovery
-import Storage
+import Repair
+import StorageFiles
 
 import enum GoCompat.JSONValue
 

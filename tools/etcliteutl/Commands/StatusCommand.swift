@@ -1,8 +1,9 @@
 import ArgumentParser
 import GoCompat
+import HistoryStore
 import Presentation
 import Recovery
-import Storage
+import StorageFiles
 
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

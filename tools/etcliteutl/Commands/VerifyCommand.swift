@@ -1,6 +1,7 @@
 import ArgumentParser
 import Recovery
-import Storage
+import StateStore
+import StorageFiles
 
 struct VerifyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,6 @@
 import ArgumentParser
 import Recovery
-import Storage
+import StorageFiles
 
 /// The options that the commands share.
 struct CommonOptions: ParsableArguments {

@@ -1,6 +1,6 @@
 import Presentation
 import Recovery
-import Storage
+import StorageFiles
 
 /// The next step for a damaged data directory.
 struct Remedy {

@@ -1,7 +1,8 @@
 import ArgumentParser
 import FoundationEssentials
+import HistoryStore
 import Recovery
-import Storage
+import StorageFiles
 
 /// The options that read an archive through shell commands.
 struct RemoteOptions: ParsableArguments {

@@ -1,9 +1,9 @@
 import ArgumentParser
 import FoundationEssentials
 import History
+import HistoryStore
 import Presentation
 import Recovery
-import Storage
 
 /// The state that `replay` or `restore` builds.
 struct TargetOptions: ParsableArguments {

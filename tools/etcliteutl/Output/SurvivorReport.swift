@@ -1,7 +1,7 @@
 import GoCompat
 import Presentation
 import Recovery
-import Storage
+import StorageFiles
 
 /// The output of `status` for several directories: a comparison, the best survivor, and the commands to run next.
 struct SurvivorReport {

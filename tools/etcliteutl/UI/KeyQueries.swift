@@ -2,7 +2,6 @@ import GoCompat
 import History
 import Presentation
 import Recovery
-import Storage
 
 /// The page's queries about the keys that exist at one moment.
 struct KeyQueries {

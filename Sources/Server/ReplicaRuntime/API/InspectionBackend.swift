@@ -1,6 +1,9 @@
 import History
+import HistoryStore
 import ReplicaCore
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// The replica's interface for queries of its history and its key sizes. Confined to one event loop.
 package protocol InspectionBackend: AnyObject {

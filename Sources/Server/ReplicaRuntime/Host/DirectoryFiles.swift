@@ -2,8 +2,10 @@ import Background
 import Codec
 import NIOCore
 import Raft
+import Repair
 import ReplicaCore
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// Prepares the backups and snapshots of a data directory, and verifies received snapshots, in the background.
 /// Confined to the event loop.

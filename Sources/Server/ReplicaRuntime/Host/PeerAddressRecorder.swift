@@ -1,5 +1,5 @@
 import Background
-import Storage
+import StorageFiles
 import Synchronization
 
 /// Keeps `PeerAddresses` up to date without blocking the event loop.

@@ -1,4 +1,5 @@
-import Storage
+import StateStore
+import StorageFiles
 
 /// Asks the flush thread to freeze the state database, for the thread that prepares a backup, a snapshot or a base snapshot.
 struct StateFreezer: Sendable {

@@ -1,4 +1,4 @@
-import Storage
+import StorageFiles
 
 /// The size limit of the state database: the quota or, without one, what fits on its disk, if that is known.
 struct StoreLimit: Sendable {

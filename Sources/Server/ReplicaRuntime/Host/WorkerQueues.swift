@@ -6,7 +6,7 @@ import NIOCore
 import Raft
 import ReplicaCore
 import Replication
-import Storage
+import StorageFiles
 import V2Store
 
 /// Passes the replica's requests to its worker threads. Confined to the event loop.

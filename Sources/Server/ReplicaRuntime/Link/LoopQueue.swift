@@ -4,7 +4,7 @@ import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
-import Storage
+import StorageFiles
 
 /// Carries batches to an event loop, in order and with one wake-up per burst.
 ///

@@ -1,7 +1,7 @@
 import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore
-import Storage
+import StorageFiles
 
 extension NIOLock: HostLock {}
 /// `@unchecked Sendable`: `ReplicaLinks` gives each one a lock before it makes the first link.

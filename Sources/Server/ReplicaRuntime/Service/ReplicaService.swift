@@ -1,8 +1,10 @@
 import History
+import HistoryStore
 import NIOCore
 import PeerTransport
 import ReplicaCore
-import Storage
+import StateTransfer
+import StorageFiles
 import TLS
 
 /// Runs a `Replica` on an event loop with real threads, files and sockets. The client APIs reach it through a `link`.

@@ -4,7 +4,9 @@ import History
 import MVCC
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import Synchronization
 import V2Store
 

@@ -1,9 +1,12 @@
 import Background
 import Glibc
 import History
+import HistoryStore
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import Synchronization
 
 /// The history thread, which runs the steps of the `Archiver` and gives its long work threads of their own.

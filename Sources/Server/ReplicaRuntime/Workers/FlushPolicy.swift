@@ -1,4 +1,5 @@
-import Storage
+import StateStore
+import StorageFiles
 
 /// Decides when the write buffer is flushed to the state database, and which work waits for a flush. A pure function of the
 /// buffer's size, its age and the pages that it is expected to dirty.

@@ -1,5 +1,5 @@
 import Raft
-import Storage
+import StateTransfer
 
 /// A received and verified snapshot. Installing it passes through the threads in this order:
 ///

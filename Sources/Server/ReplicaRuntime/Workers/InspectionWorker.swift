@@ -1,6 +1,9 @@
 import Background
 import History
-import Storage
+import HistoryStore
+import StateStore
+import StateTransfer
+import StorageFiles
 import Synchronization
 
 /// Runs the queries of `etclitectl history`, `diff` and `du` in the background. They read only files, so the apply thread passes

@@ -1,7 +1,8 @@
 import Codec
 import Raft
+import RaftLog
 import Replication
-import Storage
+import StorageFiles
 
 /// The fetch thread: reads entries that a peer needs and that are no longer in memory, concurrently with the log thread. The
 /// machine requests one message per member at a time.

@@ -1,9 +1,11 @@
 import Background
 import Codec
 import Raft
+import RaftLog
 import ReplicaCore
 import Replication
-import Storage
+import StateTransfer
+import StorageFiles
 import Synchronization
 
 /// The log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
@@ -202,7 +204,7 @@ final class LogWriter: @unchecked Sendable {
             try retryingWhileStalled({ () throws(StorageError) in
                 // An earlier attempt may already have staged the file.
                 if FileOperations.exists(incoming.path) { try SnapshotInstall.stage(incoming.path, in: directory) }
-                try store.beginInstall(incoming.manifest)
+                try store.beginInstall(at: incoming.manifest.link, stateHash: incoming.manifest.stateHash)
             })
         else { return false }
         compactionTarget.store(0, ordering: .relaxed)

@@ -1,6 +1,6 @@
 import Background
 import ReplicaCore
-import Storage
+import StorageFiles
 import Synchronization
 
 /// Reports the processes that keep one database file from being checkpointed or written. It takes no action against them: a WAL

@@ -3,7 +3,7 @@ import Codec
 import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore
-import Storage
+import StorageFiles
 
 extension LoopMessage {
     /// The approximate cost of handling the message, in key changes.

@@ -1,7 +1,9 @@
 import Background
+import HistoryStore
 import Raft
 import ReplicaCore
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// The long-lived worker threads of a replica (log, apply, flush, history, scrub and fetch), and its scan workers.
 final class ReplicaThreads: Sendable {

@@ -1,6 +1,9 @@
 import Background
 import Glibc
-import Storage
+import Repair
+import StateStore
+import StateTransfer
+import StorageFiles
 import Synchronization
 
 /// The background scrub: finds corruption in `tree.db` and `log.db` that no request reads.

@@ -2,7 +2,9 @@ import Background
 import Glibc
 import NIOCore
 import ReplicaCore
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import Synchronization
 import V2Store
 

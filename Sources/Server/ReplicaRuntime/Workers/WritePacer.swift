@@ -1,6 +1,6 @@
 import Glibc
 import NIOConcurrencyHelpers
-import Storage
+import StorageFiles
 
 /// Decides when the next slice of background writing may follow. Times are monotonic nanoseconds.
 ///

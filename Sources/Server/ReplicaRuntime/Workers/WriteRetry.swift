@@ -1,5 +1,4 @@
 import Codec
-import Storage
 
 /// The retry schedule of one write that failed for a transient reason.
 struct WriteRetry {

@@ -8,7 +8,7 @@ import NIOCore
 import Raft
 import Recovery
 import ReplicaCore
-import Storage
+import StorageFiles
 import V3API
 
 /// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then creates this

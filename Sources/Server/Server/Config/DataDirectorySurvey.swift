@@ -1,5 +1,5 @@
 import GoCompat
-import Storage
+import StorageFiles
 
 /// The result of inspecting the data directory before anything in it is opened.
 struct DataDirectorySurvey {

@@ -1,5 +1,5 @@
 import ClientAPI
-import Storage
+import StorageFiles
 import V3API
 
 extension ServerConfiguration {

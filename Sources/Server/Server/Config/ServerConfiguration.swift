@@ -2,10 +2,10 @@ import APICommon
 import ClientAPI
 import Discovery
 import GoCompat
+import HistoryStore
 import Manual
 import ReplicaCore
 import Replication
-import Storage
 import TLS
 import V3API
 

@@ -1,6 +1,6 @@
 import GoCompat
+import HistoryStore
 import PeerTransport
-import Storage
 import V3API
 
 /// The configuration checks that etcd runs at startup, in its order and with its messages.

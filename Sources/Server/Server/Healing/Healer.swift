@@ -1,7 +1,8 @@
 import Discovery
 import Logging
+import Repair
 import ReplicaCore
-import Storage
+import StorageFiles
 
 /// Heals a member at start-up, if its state database is corrupt or missing. Runs on the main thread.
 ///

@@ -1,7 +1,8 @@
 import Glibc
 import Logging
+import Repair
 import ReplicaRuntime
-import Storage
+import StorageFiles
 import Synchronization
 
 /// Sends a running member through start-up again, where `Healer` repairs it, by re-executing the program in the same process.

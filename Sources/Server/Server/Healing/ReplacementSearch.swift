@@ -1,5 +1,7 @@
+import Repair
 import ReplicaCore
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// Looks for a good state: on the leader, on any other member, in this member's own files, and then on the members again.
 struct ReplacementSearch {

@@ -1,7 +1,7 @@
 import ClientAPI
 import Glibc
 import HTTPTransport
-import Storage
+import StorageFiles
 import Synchronization
 
 /// One request to a peer's `HealingSnapshotEndpoint`.

@@ -7,7 +7,7 @@ import NIOCore
 import NIOPosix
 import Proxy
 import ReplicaRuntime
-import Storage
+import StorageFiles
 import V3API
 
 /// The connection loops, which serve the clients. See docs/architecture/threads.md.

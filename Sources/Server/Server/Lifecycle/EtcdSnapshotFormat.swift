@@ -3,7 +3,8 @@ import Glibc
 import Logging
 import Recovery
 import ReplicaRuntime
-import Storage
+import StateTransfer
+import StorageFiles
 import V3API
 
 /// Converts the backups that the Snapshot call sends into etcd's format, for `--snapshot-format etcd`.

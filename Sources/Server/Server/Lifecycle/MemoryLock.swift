@@ -1,6 +1,6 @@
 import Glibc
 import Logging
-import Storage
+import StorageFiles
 
 /// `--memory-mlock`: keeps the pages that the process has touched out of swap.
 enum MemoryLock {

@@ -1,5 +1,5 @@
 import Glibc
-import Storage
+import StorageFiles
 
 /// The command with which a fatal message ends.
 struct NextStep {

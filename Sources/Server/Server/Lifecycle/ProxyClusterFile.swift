@@ -1,6 +1,6 @@
 import FoundationEssentials
 import GoCompat
-import Storage
+import StorageFiles
 
 /// `<data-dir>/proxy/cluster`: the peer URLs of the cluster behind a proxy, in etcd's format.
 struct ProxyClusterFile: Sendable {

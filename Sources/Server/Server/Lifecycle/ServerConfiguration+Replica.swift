@@ -3,7 +3,7 @@ import Manual
 import Raft
 import ReplicaCore
 import Replication
-import Storage
+import StorageFiles
 
 extension ServerConfiguration {
     /// Copies the settings that do not depend on the identity of the member.

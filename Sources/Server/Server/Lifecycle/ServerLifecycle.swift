@@ -12,10 +12,14 @@ import NIOCore
 import NIOPosix
 import PeerTransport
 import Raft
+import RaftLog
 import Recovery
+import Repair
 import ReplicaCore
 import ReplicaRuntime
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import Synchronization
 import TLS
 import V3API

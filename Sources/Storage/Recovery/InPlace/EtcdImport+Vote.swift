@@ -2,7 +2,7 @@ import Auth
 import EtcdFormats
 import MVCC
 import Raft
-import Storage
+import StorageFiles
 import V2Store
 
 extension EtcdImport {

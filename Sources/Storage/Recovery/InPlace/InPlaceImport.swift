@@ -4,7 +4,10 @@ import Glibc
 import GoCompat
 import Members
 import Raft
-import Storage
+import RaftLog
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// The files of `--import-etcd`, which turns etcd's data directory into that of the same member in etclite.
 ///

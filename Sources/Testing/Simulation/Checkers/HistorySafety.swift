@@ -1,7 +1,9 @@
 import Codec
 import History
+import HistoryStore
 import Raft
-import Storage
+import StateStore
+import StorageFiles
 import V2Store
 
 /// Checks that segments and archives hold exactly what was applied, and that every gap has a cause.

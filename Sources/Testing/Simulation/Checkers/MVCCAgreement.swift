@@ -1,7 +1,6 @@
 import Codec
 import MVCC
 import Raft
-import Storage
 import V2Store
 
 /// Checks that every member's result for each MVCC write matches an in-memory model, and that a watcher gets every event once and

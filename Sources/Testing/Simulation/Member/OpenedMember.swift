@@ -1,7 +1,10 @@
 import Codec
 import Raft
+import RaftLog
 import ReplicaCore
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// The stores of a member's data directory, opened in the same steps as in `OpenedStores.open`.
 struct OpenedMember {

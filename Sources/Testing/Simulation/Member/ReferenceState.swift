@@ -1,6 +1,7 @@
 import Codec
 import Raft
-import Storage
+import StateStore
+import StorageFiles
 
 /// The state that a member with a stale page would have without it.
 ///

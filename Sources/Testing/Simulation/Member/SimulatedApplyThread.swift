@@ -3,7 +3,8 @@ import Codec
 import MVCC
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 import V2Store
 
 /// The apply thread. Each step runs the work that was queued when it began. Its limits are small and random, so that short runs

@@ -1,5 +1,8 @@
+import HistoryStore
 import Raft
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 import V2Store
 
 /// The history thread, with the real `Archiver`. Its long work runs in later steps, so that other events come in between.

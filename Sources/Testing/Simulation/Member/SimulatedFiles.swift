@@ -1,7 +1,10 @@
 import Codec
+import HistoryStore
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// Makes, receives and removes the snapshots of one process. Backups are not simulated.
 final class SimulatedFiles: ReplicaFiles {

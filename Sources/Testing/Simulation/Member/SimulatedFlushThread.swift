@@ -1,7 +1,8 @@
 import Codec
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 
 /// The flush thread. Each step flushes one write buffer, and checkpoints if that is due or requested.
 final class SimulatedFlushThread {

@@ -1,7 +1,7 @@
 import Codec
 import Raft
+import RaftLog
 import ReplicaCore
-import Storage
 
 /// The peer connections of one process, on `SimulatedNetwork`.
 ///

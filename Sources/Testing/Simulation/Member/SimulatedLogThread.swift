@@ -1,8 +1,10 @@
 import Codec
 import Raft
+import RaftLog
 import ReplicaCore
 import Replication
-import Storage
+import StateTransfer
+import StorageFiles
 
 /// The log thread and the fetch thread. A batch of writes takes the time of one fsync.
 final class SimulatedLogThread: LogQueue {
@@ -176,7 +178,7 @@ final class SimulatedLogThread: LogQueue {
             return world.checks.report("snapshots", "\(loop.id) was asked to install \(path), which it does not have")
         }
         try SnapshotInstall.stage(path, in: member.directory)
-        try member.log.beginInstall(manifest)
+        try member.log.beginInstall(at: manifest.link, stateHash: manifest.stateHash)
         recent = [:]
         terms = (manifest.applied.index, [])
         member.applyThread.install(manifest.applied)

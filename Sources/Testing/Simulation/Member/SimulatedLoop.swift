@@ -1,6 +1,5 @@
 import Raft
 import ReplicaCore
-import Storage
 
 /// The event loop of one process, with its clocks and the mailbox through which the threads report.
 final class SimulatedLoop: ReplicaTimers {

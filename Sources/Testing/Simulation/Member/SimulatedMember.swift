@@ -1,8 +1,11 @@
 import Codec
 import Raft
+import RaftLog
 import ReplicaCore
 import Replication
-import Storage
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// One process of a member: the real `Replica` on a simulated event loop, with simulated threads that run in steps of simulated
 /// duration. The stores and the state machine are the real ones, on a simulated disk.

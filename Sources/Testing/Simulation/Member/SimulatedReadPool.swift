@@ -1,4 +1,5 @@
-import Storage
+import StateStore
+import StorageFiles
 
 /// The read pool. Most reads run soon, but some only after flushes, compactions and snapshots have changed the file.
 final class SimulatedReadPool {

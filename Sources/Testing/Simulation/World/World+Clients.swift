@@ -2,7 +2,7 @@ import Codec
 import MVCC
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
 import V2Store
 
 /// Client requests and their responses.

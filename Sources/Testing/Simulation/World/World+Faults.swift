@@ -1,7 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
-import Storage
+import StorageFiles
 
 /// Fault injection, one fault at a time.
 extension World {

@@ -1,5 +1,4 @@
 import Raft
-import Storage
 
 /// Full disks, either the leader's or all at once. A full disk may disable its member, but the cluster must stay available while
 /// a majority has space, and must not hold endless elections when no member has.

@@ -1,5 +1,8 @@
 import Raft
-import Storage
+import Repair
+import StateStore
+import StateTransfer
+import StorageFiles
 
 /// Lost and misdirected page writes, and the healing that follows them.
 ///

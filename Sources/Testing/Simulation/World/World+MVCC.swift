@@ -2,7 +2,7 @@ import Codec
 import MVCC
 import Raft
 import ReplicaCore
-import Storage
+import StorageFiles
 
 /// The MVCC part of the workload: half of the clients' keys, background writes to many keys at once, and watchers.
 extension World {

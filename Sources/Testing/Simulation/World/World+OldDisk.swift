@@ -1,5 +1,4 @@
 import Raft
-import Storage
 
 /// A disk rollback under the same identity, such as an old virtual machine image or an old copy of the data directory.
 ///

@@ -1,7 +1,6 @@
 import Members
 import Raft
 import ReplicaCore
-import Storage
 
 /// The simulated operator, which adds, removes and replaces members one at a time through the leader.
 extension World {

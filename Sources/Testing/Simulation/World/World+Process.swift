@@ -1,7 +1,10 @@
 import Members
 import Raft
+import RaftLog
+import Repair
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 
 /// The life cycle of hosts and their processes.
 extension World {

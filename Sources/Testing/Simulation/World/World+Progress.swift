@@ -1,7 +1,6 @@
 import Members
 import Raft
 import ReplicaCore
-import Storage
 import V2Store
 
 /// The progress of a healthy majority.

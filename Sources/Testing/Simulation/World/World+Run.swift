@@ -1,7 +1,7 @@
 import Codec
 import Raft
 import ReplicaCore
-import Storage
+import StorageFiles
 
 /// The result of one run.
 package struct Outcome: Sendable {

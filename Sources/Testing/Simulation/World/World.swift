@@ -2,7 +2,7 @@ import Codec
 import Members
 import Raft
 import ReplicaCore
-import Storage
+import StorageFiles
 import V2Store
 
 /// A simulated cluster with its hosts, network, clients and faults. It runs on one thread and is determined by one seed.

@@ -1,7 +1,9 @@
 import Background
+import HistoryStore
 import Raft
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 import Synchronization
 
 /// Carries out `etclitectl forget` on this member. See "Forgetting" in docs/architecture/history.md.

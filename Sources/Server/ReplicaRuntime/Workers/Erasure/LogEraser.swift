@@ -1,6 +1,8 @@
+import HistoryStore
 import Raft
+import RaftLog
 import ReplicaCore
-import Storage
+import StorageFiles
 import Synchronization
 
 /// Removes entries from `log.db` and its WAL for good: those beyond the retention, and those that are to be forgotten.

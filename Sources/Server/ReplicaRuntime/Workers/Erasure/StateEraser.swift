@@ -1,5 +1,6 @@
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 import Synchronization
 
 /// Runs an `ErasurePass` between flushes, for defragmentations and for the `Forgetter`.

@@ -1,6 +1,6 @@
 import Codec
 import Glibc
-import Storage
+import StorageFiles
 import V2Store
 
 /// Loads the pages that an entry will need while the log thread syncs it, so that the apply thread and the flush thread do not

@@ -3,7 +3,8 @@ import DequeModule
 import Glibc
 import NIOConcurrencyHelpers
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 
 /// A queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
 ///

@@ -2,7 +2,8 @@ import Auth
 import Background
 import MVCC
 import ReplicaCore
-import Storage
+import StateStore
+import StorageFiles
 import Synchronization
 
 import struct NIOConcurrencyHelpers.NIOLockedValueBox

@@ -1,0 +1,96 @@
+import History
+import StateStore
+import StorageFiles
+
+/// The removal of the files of one timeline that no restore within the retention needs.
+///
+/// It removes only what precedes a base snapshot that it has restored itself. So pruners need no lock: whichever of them chooses
+/// the newest base, none removes that base or anything after it. See "Pruning" in docs/architecture/history.md.
+package struct ArchivePruning: Sendable {
+    package let directory: String
+    /// The oldest state that stays restorable; nil if nothing is to be removed.
+    package private(set) var kept: HistoryPosition?
+    /// In the order of removal: base snapshots, and then segments, oldest first. An interruption therefore leaves no gap.
+    package private(set) var files: [HistoryFile] = []
+    private var basePath: String?
+
+    /// Chooses and verifies the base snapshot, and changes nothing.
+    ///
+    /// - Parameter now: Nanoseconds since 1970 UTC.
+    package init(_ timeline: ArchivedTimeline, retention: Int64, now: Int64, progress: ProgressReport? = nil) throws(StorageError)
+    {
+        directory = timeline.directory
+        guard timeline.whole == nil else {
+            throw .rejected("\(timeline.path) is a member's history or has an open segment; prune only an archive")
+        }
+        let outline = try timeline.outline()
+        guard let end = outline.windows.last?.end else {
+            if let error = outline.unreadable.first?.error { throw error }
+            return
+        }
+        var age = Age(end: end.time)
+        for file in timeline.files.reversed() where file.isBase {
+            guard let position = try timeline.position(at: file.start), position.time > 0 else { continue }
+            age.goBack(to: position.time)
+            guard age.nanoseconds >= retention, Int128(min(now, end.time)) - Int128(position.time) >= retention else { continue }
+            files = timeline.listed.filter { $0.start < file.start && $0.end <= file.start }
+                .sorted { ($0.isBase ? 0 : 1, $0.end) < ($1.isBase ? 0 : 1, $1.end) }
+            if !files.isEmpty { (kept, basePath) = (position, try Self.restoreBase(at: file.start, of: timeline, progress)) }
+            return
+        }
+    }
+
+    /// The time from a base snapshot to the end of its timeline. The longest interval between two bases does not count, because it
+    /// may be a clock that was set forward, or a downtime.
+    private struct Age {
+        private var time: Int64
+        private var total: Int128 = 0
+        private var longest: Int128 = 0
+
+        init(end: Int64) { time = end }
+
+        var nanoseconds: Int128 { total - longest }
+
+        mutating func goBack(to earlier: Int64) {
+            let interval = max(0, Int128(time) - Int128(earlier))
+            (time, total, longest) = (earlier, total + interval, max(longest, interval))
+        }
+    }
+
+    /// Restores a base snapshot, continues to the next recorded state hash, and returns the snapshot's path.
+    private static func restoreBase(at index: UInt64, of timeline: ArchivedTimeline, _ progress: ProgressReport?)
+        throws(StorageError) -> String
+    {
+        do throws(StorageError) {
+            let (history, path) = (try timeline.open(index...index), try timeline.source.makeScratchPath())
+            if let error = history.unreadable.first?.error { throw error }
+            var replay = HistoryReplay(history: history, progress: progress)
+            replay.cancellation = timeline.source.cancellation
+            let report = try replay.run(upTo: index, into: path)
+            try FileOperations.remove(path)
+            guard case .base(let base) = report.start, base.mark.index == index, report.skipped.isEmpty else {
+                throw report.skipped.first ?? .rejected("it is not usable")
+            }
+            return base.path
+        } catch {
+            let remedy = error.writeStall == .diskFull ? "etcliteutl prune with another --scratch-dir" : "etcliteutl verify"
+            throw .rejected(
+                "nothing was removed from \(timeline.path), because the base snapshot at index \(index) could not be verified: "
+                    + "\(error). Run \(remedy)")
+        }
+    }
+
+    package func removeFiles(_ cancellation: CancellationToken? = nil) throws(StorageError) {
+        guard let basePath else { return }
+        // Its writer may not have made it durable yet. If another pruner has removed it, that one does the rest too.
+        do { for path in [basePath, directory] { try FileOperations.synchronize(path) } } catch {
+            guard FileOperations.isAbsent(basePath) else { throw error }
+            throw .rejected("\(basePath) was removed meanwhile, as by another pruner, so nothing more was; prune again")
+        }
+        for file in files {
+            guard cancellation?.isCancelled != true else { throw .failed("pruning was cancelled") }
+            try FileOperations.remove(directory + "/" + file.name)
+            Failpoint.hit("prune.removed")
+        }
+    }
+}

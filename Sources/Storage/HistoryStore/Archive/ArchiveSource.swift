@@ -1,0 +1,124 @@
+import StateStore
+import StateTransfer
+import StorageFiles
+
+/// Makes the files of an archive readable by SQLite: fetches and decompresses each on demand, in bounded temporary space.
+///
+/// `@unchecked Sendable`: it is confined to one thread, like the readers that share it.
+package final class ArchiveSource: @unchecked Sendable {
+    /// An archive that only `--restore-command` can read.
+    package struct Remote {
+        let names: [String]
+        let fetch: (_ name: String, _ path: String) throws(StorageError) -> Void
+
+        /// - Parameter names: The stored names. `fetch` gets them without a suffix that the archive command has added.
+        package init(names: [String], fetch: @escaping (_ name: String, _ path: String) throws(StorageError) -> Void) {
+            let original = names.map { name in
+                guard !name.hasSuffix(".zst"), let file = HistoryFile(extendedName: name) else { return name }
+                return name.hasPrefix(file.compressed.name) ? file.compressed.name : file.name
+            }
+            (self.names, self.fetch) = (Set(original).sorted(), fetch)
+        }
+    }
+
+    /// Temporary files. The oldest are removed before another is added; one that SQLite has open stays readable.
+    private final class Cache {
+        private var paths: [String: String] = [:]
+        private var order: ArraySlice<(key: String, bytes: Int)> = []
+        private var bytes = 0
+
+        func path(for key: String, maxBytes: Int, create: () throws(StorageError) -> String) throws(StorageError) -> String {
+            if let path = paths[key] { return path }
+            while bytes > maxBytes, let oldest = order.popFirst() {
+                bytes -= oldest.bytes
+                if let path = paths.removeValue(forKey: oldest.key) { try FileOperations.remove(path) }
+            }
+            let path = try create()
+            let size = FileOperations.size(path) ?? 0
+            (paths[key], bytes) = (path, bytes + size)
+            order.append((key, size))
+            return path
+        }
+    }
+
+    /// A command that has failed for this many files in a row is taken to be broken, and is not run for thousands more.
+    private static let maxFailedFetches = 10
+
+    let cancellation: CancellationToken
+    private let remote: Remote?
+    private let scratchPrefix: String?
+    private let maxSegmentBytes: Int
+    private var scratch: ScratchDirectory?
+    private var scratchFiles = 0
+    private let downloads = Cache(), segments = Cache(), bases = Cache()
+    private var failedFetches: [StorageError] = []
+
+    /// - Parameter scratchPrefix: See `ScratchDirectory.init`. Nothing is created until it is needed.
+    package init(
+        remote: Remote? = nil, scratchPrefix: String? = nil, maxSegmentBytes: Int = 32 << 20,
+        cancellation: CancellationToken = CancellationToken()
+    ) {
+        (self.remote, self.scratchPrefix) = (remote, scratchPrefix)
+        (self.maxSegmentBytes, self.cancellation) = (maxSegmentBytes, cancellation)
+    }
+
+    package var isRemote: Bool { remote != nil }
+
+    func list(_ directory: String) throws(StorageError) -> [String] {
+        if let remote { remote.names } else { try FileOperations.list(directory) }
+    }
+
+    /// Throws if no further file can be read, so that the files are not taken for damaged.
+    func requireWorking() throws(StorageError) {
+        guard !cancellation.isCancelled else { throw .failed("reading the archive was cancelled") }
+        if failedFetches.count >= Self.maxFailedFetches { throw failedFetches[0] }
+    }
+
+    /// An unused path in the scratch directory.
+    func makeScratchPath() throws(StorageError) -> String {
+        let directory = if let scratch { scratch } else { try ScratchDirectory(prefix: scratchPrefix) }
+        (scratch, scratchFiles) = (directory, scratchFiles + 1)
+        return "\(directory.path)/\(scratchFiles)"
+    }
+
+    /// Runs `body` with the path of the plain SQLite file. Errors name the file in the archive.
+    func read<Value>(_ file: HistoryFile, in directory: String, _ body: (String) throws(StorageError) -> Value)
+        throws(StorageError) -> Value
+    {
+        let path = directory + "/" + file.name
+        let plain = if file.isCompressed { try decompress(file, at: path) } else { try fetch(file, at: path) }
+        return try BackupFile.reportingErrors(path, inPlaceOf: plain) { () throws(StorageError) in try body(plain) }
+    }
+
+    private func decompress(_ file: HistoryFile, at path: String) throws(StorageError) -> String {
+        let (cache, maxBytes) = file.isBase ? (bases, 0) : (segments, maxSegmentBytes)
+        return try cache.path(for: path, maxBytes: maxBytes) { () throws(StorageError) in
+            let (stored, copy) = (try fetch(file, at: path), try makeScratchPath())
+            try BackupFile.reportingErrors(path, inPlaceOf: stored) { () throws(StorageError) in
+                try Zstd.decompress(stored, to: copy, cancellation)
+            }
+            return copy
+        }
+    }
+
+    private func fetch(_ file: HistoryFile, at path: String) throws(StorageError) -> String {
+        guard let remote else { return path }
+        // A file is read more than once, so downloads are kept while they take at most a quarter of the space.
+        let free = scratch.flatMap { FileOperations.freeBytes($0.path) } ?? .max
+        return try downloads.path(for: path, maxBytes: free / 3) { () throws(StorageError) in
+            try requireWorking()
+            let copy = try makeScratchPath()
+            do throws(StorageError) {
+                try remote.fetch(file.name, copy)
+                guard FileOperations.size(copy) ?? 0 > 0 else { throw .failed("the command wrote nothing to %p") }
+            } catch {
+                try? FileOperations.remove(copy)
+                let failure = StorageError.failed("cannot fetch \(file.name): \(error); check --restore-command")
+                failedFetches.append(failure)
+                throw failure
+            }
+            failedFetches = []
+            return copy
+        }
+    }
+}

@@ -1,0 +1,208 @@
+import History
+import Raft
+import StateStore
+import StorageFiles
+
+/// One timeline of an archive, as listed at one moment. It chooses files by their names, and opens as few as it can.
+///
+/// A name is believed until its file fails to open. The choice is then made again without that file. Confined to one thread.
+package final class ArchivedTimeline {
+    private struct Outline: HistoryExtent {
+        let path: String
+        var timeline: Timeline?
+        var windows: [RetainedWindow] = []
+        var restorable: [RetainedWindow] = []
+        var unreadable: [HistoryDirectory.UnreadableFile] = []
+    }
+
+    /// An element of `Archive.directories`.
+    package let path: String
+    package let directory: String
+    /// The names that look like renamed segments or base snapshots.
+    package private(set) var ignoredNames: [String] = []
+    /// Ordered by `start`, including those that have failed to open.
+    private(set) var listed: [HistoryFile] = []
+    let source: ArchiveSource
+    private var failures: [HistoryFile: StorageError] = [:]
+    private var segments: [HistoryFile: SegmentCatalog.Item] = [:]
+    private var bases: [HistoryFile: BaseSnapshot] = [:]
+    private var timeline: Timeline?
+    /// Set if names do not suffice: that of an open segment lacks its end, and a member renames its files at any time.
+    private(set) var whole: HistoryDirectory?
+
+    /// - Parameter path: A member's history directory may be given too.
+    package init(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) {
+        let (directory, prefix) = Archive.locate(path)
+        (self.path, self.directory, self.source) = (path, directory, source)
+        timeline = Archive.timeline(of: path)
+        let (names, start) = (try source.list(directory), prefix?.description ?? "")
+        var encoded: [(file: HistoryFile, name: String)] = []
+        for name in names where name.hasPrefix(start) {
+            if let file = HistoryFile(name: name) {
+                if file.prefix == prefix { listed.append(file) }
+            } else if !name.hasPrefix("."), name.contains(".db"), !["-journal", ".partial"].contains(where: name.hasSuffix) {
+                ignoredNames.append(name)
+                if let file = HistoryFile(extendedName: name), file.prefix == prefix { encoded.append((file, name)) }
+            }
+        }
+        let present = Set(encoded.isEmpty ? [] : listed.map(\.decompressed))
+        for (file, name) in encoded where !present.contains(file) {
+            listed.append(file)
+            failures[file] = .rejected("\(directory)/\(name) cannot be read; decompress or decrypt it, or use --restore-command")
+        }
+        listed.sort { $0.start < $1.start }
+        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
+        if [path, "./" + path].contains(owner.history) {
+            whole = try HistoryDirectory(of: owner, cluster: nil)
+        } else if listed.contains(where: \.isOpen) {
+            whole = try open()
+        }
+    }
+
+    // MARK: Names
+
+    /// The files that are not known to be unreadable, ordered by `start`.
+    package var files: [HistoryFile] { failures.isEmpty ? listed : listed.filter { failures[$0] == nil } }
+
+    /// `files`, divided at the gaps.
+    private var runs: [(files: [HistoryFile], start: UInt64, end: UInt64)] {
+        var runs: [(files: [HistoryFile], start: UInt64, end: UInt64)] = []
+        for file in files {
+            if runs.last.map({ $0.end < file.start }) ?? true { runs.append(([], file.start, file.end)) }
+            let last = runs.count - 1
+            runs[last].files.append(file)
+            runs[last].end = max(runs[last].end, file.end)
+        }
+        return runs
+    }
+
+    private func unreadable(among files: [HistoryFile]) -> [HistoryDirectory.UnreadableFile] {
+        files.compactMap { file in failures[file].map { HistoryDirectory.UnreadableFile(file: file, error: $0) } }
+    }
+
+    /// Leaves a file out of all later choices. Returns false if that changes nothing.
+    package func exclude(_ file: HistoryFile, because error: StorageError) -> Bool {
+        failures.updateValue(error, forKey: file) == nil && whole == nil
+    }
+
+    // MARK: Single files
+
+    /// Reads a file's header once. Returns false if the file is unreadable.
+    private func load(_ file: HistoryFile) throws(StorageError) -> Bool {
+        guard failures[file] == nil, segments[file] == nil, bases[file] == nil else { return failures[file] == nil }
+        do throws(StorageError) {
+            if file.isBase {
+                bases[file] = try BaseSnapshot(file, in: directory, source: source)
+            } else if let header = try Segment.open(file, in: directory, source: source)?.header {
+                segments[file] = SegmentCatalog.Item(directory: directory, header: header, source: source)
+            }
+        } catch {
+            try source.requireWorking()
+            failures[file] = error
+            return false
+        }
+        if timeline?.number ?? Timeline.unassigned == Timeline.unassigned {
+            timeline = segments[file]?.header.timeline ?? bases[file]?.timeline
+        }
+        return true
+    }
+
+    /// Nil if the segment is unreadable.
+    func header(of file: HistoryFile) throws(StorageError) -> SegmentHeader? { try load(file) ? segments[file]?.header : nil }
+
+    /// The state at an index; nil if no readable file has it. Segments are tried first, because they are smaller.
+    package func position(at index: UInt64) throws(StorageError) -> HistoryPosition? {
+        let covering = listed.filter { $0.start <= index && index <= $0.end }
+        for file in covering.filter({ !$0.isBase }) + covering.filter(\.isBase) where try load(file) {
+            guard let item = segments[file] else { return bases[file]?.mark.position }
+            if let mark = [item.header.start, item.header.end].first(where: { $0.index == index }) { return mark.position }
+            if let found = try? item.open().position(at: index) { return found.position }
+        }
+        return nil
+    }
+
+    // MARK: Ranges
+
+    /// The extent according to the names. Only the files at the ends of each window and at its first base snapshot are opened.
+    package func outline() throws(StorageError) -> any HistoryExtent {
+        if let whole { return whole }
+        try checkOverlaps()
+        while true {
+            let known = failures.count
+            var outline = Outline(path: path)
+            for run in runs {
+                guard let start = try position(at: run.start), let end = try position(at: run.end) else {
+                    // Skips all unreadable files at both ends in one round.
+                    for file in run.files where try load(file) { break }
+                    for file in run.files.reversed() where try load(file) { break }
+                    continue
+                }
+                outline.windows.append(RetainedWindow(start: start, end: end))
+                guard let index = start == StateMark.origin.position ? 0 : run.files.first(where: \.isBase)?.start,
+                    let first = try position(at: index)
+                else { continue }
+                outline.restorable.append(RetainedWindow(start: first, end: end))
+            }
+            (outline.timeline, outline.unreadable) = (timeline, unreadable(among: listed))
+            if failures.count == known { return outline }
+        }
+    }
+
+    /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline differently.
+    /// The highest index then need not be the newest state, so the last overlaps are checked.
+    private func checkOverlaps() throws(StorageError) {
+        var (ends, overlaps) = ([MemberID: UInt64](), [UInt64]())
+        for file in files where !file.isBase {
+            let end = ends[file.member] ?? 0
+            if file.start < end { overlaps.append(min(end, file.end)) }
+            ends[file.member] = max(end, file.end)
+        }
+        for index in overlaps.suffix(8) { _ = try open(index...index, withBases: false) }
+    }
+
+    /// Opens the files that have a state in `range`, and checks that they form one history.
+    ///
+    /// - Parameter withBases: False leaves out the base snapshots that a segment reaches.
+    package func open(_ range: ClosedRange<UInt64> = 0...UInt64.max, withBases: Bool = true, progress: ProgressReport? = nil)
+        throws(StorageError) -> HistoryDirectory
+    {
+        if let whole { return whole }
+        let touching = listed.filter { $0.start <= range.upperBound && $0.end >= range.lowerBound }
+        var (items, snapshots) = ([SegmentCatalog.Item](), [BaseSnapshot]())
+        for (number, file) in touching.enumerated() where !file.isBase {
+            progress?("reading the archive", UInt64(number), UInt64(touching.count))
+            if try load(file), let item = segments[file] { items.append(item) }
+        }
+        for file in touching where file.isBase {
+            let isNeeded = withBases || !items.contains { $0.header.start.index <= file.end && file.end <= $0.header.end.index }
+            if isNeeded, try load(file), let base = bases[file] { snapshots.append(base) }
+        }
+        do {
+            let opened = try HistoryDirectory(
+                archived: path, segments: items, bases: snapshots, unreadable: unreadable(among: touching))
+            for file in opened.unreadable { failures[file.file] = file.error }
+            return opened
+        } catch {
+            // The file that decides a vote may lie outside the range.
+            guard touching.count < listed.count, Set(touching.map(\.member)).count >= 3 else { throw error }
+            return try open(withBases: withBases, progress: progress)
+        }
+    }
+
+    /// Like `open`, but from the last base snapshot before the range. Without one, it includes the first one after the range.
+    package func openFromBase(_ range: ClosedRange<UInt64>, progress: ProgressReport? = nil) throws(StorageError)
+        -> HistoryDirectory
+    {
+        if let whole { return whole }
+        var (start, end) = (range.lowerBound, range.upperBound)
+        if let run = runs.last(where: { $0.start <= start }), start <= run.end {
+            var base: UInt64?
+            for file in run.files.reversed() where base == nil && file.isBase && file.start <= start {
+                if try load(file) { base = file.start }
+            }
+            if base == nil, run.start > 0 { end = max(end, run.files.first { $0.isBase && $0.start > start }?.start ?? 0) }
+            start = base ?? run.start
+        }
+        return try open(start...end, progress: progress)
+    }
+}

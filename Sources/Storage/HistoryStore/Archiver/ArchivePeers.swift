@@ -1,0 +1,85 @@
+import Codec
+import Raft
+import StateStore
+import Synchronization
+
+/// Carries reports between the event loop and the archiver's thread. Only the latest one of each member is kept.
+package final class ArchiveMailbox: Sendable {
+    typealias Incoming = [(member: MemberID, report: StateReport)]
+
+    private let reports = Mutex<(incoming: Incoming, outgoing: [ArchiveReport])>(([], []))
+
+    package var outgoing: [ArchiveReport] { reports.withLock { $0.outgoing } }
+
+    package func receive(_ report: StateReport, from member: MemberID) {
+        reports.withLock { $0.incoming = $0.incoming.filter { $0.member != member } + [(member, report)] }
+    }
+
+    func publish(_ outgoing: [ArchiveReport]) { reports.withLock { $0.outgoing = outgoing } }
+
+    func takeIncoming() -> Incoming {
+        reports.withLock { reports in
+            defer { reports.incoming = [] }
+            return reports.incoming
+        }
+    }
+}
+
+/// The files that other members have archived at the same destination, and whether one of them is about to. Does no I/O.
+///
+/// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped for receipts alone,
+/// so members that disagree about it cause a duplicate or a delay, never a gap. See docs/architecture/history.md.
+struct ArchivePeers {
+    private var peers: [(member: MemberID, report: ArchiveReport, heardAt: Int64)] = []
+    /// The members whose files are not in this member's directory, although its path is the same.
+    var separate: [MemberID] = []
+    /// The last index at which a peer's state was in doubt. Everyone archives it, so that `ArchiveVote` has a majority.
+    private var disputedIndex: UInt64?
+
+    /// Reports arrive four times a second.
+    private static let maxSilence = 5 * HistorySettings.second
+
+    var isEmpty: Bool { peers.isEmpty }
+
+    mutating func update(_ incoming: ArchiveMailbox.Incoming, destination: UInt64, index: UInt64, at now: Int64) {
+        for (member, state) in incoming {
+            peers.removeAll { $0.member == member }
+            guard let report = state.archives.first(where: { $0.destination == destination }) else { continue }
+            if state.status == .serving { peers.append((member, report, now)) } else { disputedIndex = index }
+        }
+    }
+
+    func isDisputed(_ item: HistoryItem) -> Bool { disputedIndex.map { item.start <= $0 } ?? false }
+
+    func hasArchiver(before member: MemberID, at now: Int64) -> Bool {
+        peers.contains {
+            $0.member < member && $0.report.isAvailable && now - $0.heardAt < Self.maxSilence && !separate.contains($0.member)
+        }
+    }
+
+    /// The files for which there are receipts; those of one member are together and oldest first.
+    func files(of timeline: UInt32) -> [[HistoryFile]] {
+        peers.map { peer in
+            peer.report.receipts.filter { $0.timeline == timeline }.map { receipt in
+                let kind: HistoryFile.Kind =
+                    receipt.isBase ? .base(index: receipt.end) : .segment(first: receipt.start + 1, last: receipt.end)
+                return HistoryFile(kind, member: peer.member, isCompressed: true)
+            }
+        }
+    }
+
+    /// The peers' files that make a segment redundant, and their newest base snapshot up to its end. Empty if an entry is missing.
+    ///
+    /// - Parameter archived: The entries up to this index are not needed.
+    func substitutes(for segment: HistoryItem, after archived: UInt64) -> [HistoryFile] {
+        let files = files(of: segment.timeline).joined().filter { !separate.contains($0.member) }.sorted { $0.end > $1.end }
+        var found = Array(files.filter { $0.isBase && $0.end <= segment.end }.prefix(1))
+        var end = max(segment.start, archived)
+        while end < segment.end {
+            guard let next = files.first(where: { $0.start <= end && $0.end > end }) else { return [] }
+            found.append(next)
+            end = next.end
+        }
+        return found
+    }
+}

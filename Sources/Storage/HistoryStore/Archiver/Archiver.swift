@@ -1,0 +1,253 @@
+import History
+import Raft
+import StateStore
+import StateTransfer
+import StorageFiles
+
+/// Maintains a member's history: closes segments, applies the retention, makes base snapshots and feeds the archive.
+///
+/// It works in short steps that get the time as an argument, so the simulator runs it too. Whatever may take long or hang is passed
+/// to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See docs/architecture/history.md.
+package final class Archiver {
+    /// The caller's pause between steps, unless work ends earlier.
+    package static let stepInterval = HistorySettings.second / 4
+
+    private let settings: HistorySettings
+    private let maxBytes: Int
+    private let volume: String
+    private let transfer: String
+    private let logEnd: UInt64
+    private let writer: HistoryWriter
+    private let host: ArchiverHost
+    private var inventory: HistoryInventory
+    private var baseMaker: BaseMaker
+    /// The directory comes first, because the command is run on the copy there.
+    private var shippers: [Shipper] = []
+    private var pruner: Pruner?
+    private var budget: HistoryBudget
+    private var recentSpace = RecentSpace()
+    private var forgetting: (index: UInt64, done: (StorageError?) -> Void)?
+    private var isLoaded = false
+    private var isStopping = false
+    /// When the retention of the removed segments ends, in monotonic nanoseconds.
+    private var removedRetentionEnd = Int64.min
+    private var hasReportedMissingBase = false
+    /// When an interruption of the recording was last reported, and whether its end has not been.
+    private var reportedInterruption: (at: Int64, isOpen: Bool)?
+    /// While the member is under suspicion, it makes no base snapshot and archives nothing.
+    package var isSuspended = false
+    /// For any thread.
+    package let mailbox = ArchiveMailbox()
+    /// As of the last step.
+    package private(set) var status = ArchiverStatus()
+
+    /// Gives the writer its limits. The directory is listed only by the first step.
+    ///
+    /// - Parameter logEnd: The last index of the Raft log before this process applied anything.
+    package init(
+        _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index, lock: StateFileLock,
+        host: ArchiverHost
+    ) {
+        (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
+        transfer = directory.transfer
+        maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
+        budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
+        inventory = HistoryInventory(writer, cluster: writer.identity.cluster, logEnd: logEnd.value, report: host.report)
+        let archive = settings.archiveDirectory.map { DataDirectory(path: $0).path }
+        pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
+        baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
+        shippers = [archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command)]
+            .compactMap { $0 }.map { Shipper($0, settings, directory: directory, identity: writer.identity, host: host) }
+        writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
+    }
+
+    /// - Parameter neededBytes: Free space that a backup or a snapshot needs now.
+    package func step(at time: ArchiverTime, neededBytes: Int = 0) {
+        let now = time.monotonic
+        if !isLoaded {
+            isLoaded = true
+            baseMaker.removeLeftovers()
+            for shipper in shippers { shipper.load(logEnd: logEnd, at: now) }
+        }
+        collectResults(at: time)
+        if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
+        let progress = inventory.update(at: time, retention: settings.retention)
+        reportInterruption(progress, at: now)
+        applyRetention(progress, at: now, neededBytes: neededBytes)
+        let reports = mailbox.takeIncoming()
+        for shipper in shippers { shipper.updatePeers(reports, index: progress.state.index, at: now) }
+        let isAvailable = inventory.isComplete && !isSuspended && !isStopping && !progress.isInterrupted
+        mailbox.publish(shippers.map { $0.report(isAvailable: isAvailable && !shippers[0].isFailing) })
+        if inventory.isComplete, !isSuspended {
+            continueForgetting(at: now)
+            if !isStopping, forgetting == nil { startBaseIfDue(progress, at: time) }
+            for (offset, shipper) in shippers.enumerated() {
+                shipper.mayWaitForPeers = !isStopping && forgetting == nil
+                shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: time)
+            }
+        }
+        if !isSuspended, !isStopping, let directory = shippers.first { pruner?.step(directory.progress, at: time) }
+        updateStatus(progress, at: time)
+    }
+
+    /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a restart.
+    /// A full one need not wait for the next flush to get its key index.
+    private func mustEnd(_ open: HistoryItem, at now: Int64) -> Bool {
+        let maxBytes = min(budget.allowedBytes, budget.limits(isArchiving: settings.isArchiving).segmentBytes)
+        return now - open.createdAt >= settings.segmentSpan || open.bytes > maxBytes
+            || inventory.contents.segments.last?.file != open.file
+    }
+
+    private func collectResults(at time: ArchiverTime) {
+        let lastMadeAt = baseMaker.lastMadeAt
+        if let base = baseMaker.collect(at: time.monotonic) { inventory.add(base: base) }
+        // The archive would otherwise have a gap before the new base snapshot until the open segment is due.
+        if settings.isArchiving, baseMaker.lastMadeAt != lastMadeAt { writer.endSegment() }
+        for shipper in shippers {
+            for (item, error) in shipper.collect(at: time) {
+                if item == baseMaker.staged {
+                    baseMaker.discardStaged()
+                } else {
+                    inventory.reject(item.file, because: error.description)
+                }
+            }
+        }
+        if let staged = baseMaker.staged, !shippers.contains(where: { $0.progress.lacks(staged) }) { baseMaker.discardStaged() }
+    }
+
+    /// On a nearly full disk recording may stop and resume with each flush, so at most one gap a minute is logged.
+    private func reportInterruption(_ progress: HistoryWriter.Progress, at now: Int64) {
+        if progress.interruptions > status.gaps, let (index, error) = progress.lastInterruption,
+            reportedInterruption.map({ now - $0.at >= 60 * HistorySettings.second }) ?? true
+        {
+            reportedInterruption = (now, true)
+            host.report(.interrupted(at: index, error))
+        }
+        if reportedInterruption?.isOpen == true, !progress.isInterrupted {
+            reportedInterruption?.isOpen = false
+            host.report(.resumed(at: inventory.contents.window().start.index + 1))
+        }
+    }
+
+    private func applyRetention(_ progress: HistoryWriter.Progress, at now: Int64, neededBytes: Int) {
+        let free = FileOperations.freeBytes(volume)
+        let taken = free.map {
+            recentSpace.record(freeBytes: $0, historyBytes: inventory.bytes, otherOwnBytes: otherOwnBytes, at: now)
+        }
+        budget = HistoryBudget(
+            maxBytes: maxBytes, freeBytes: free, historyBytes: inventory.bytes, neededBytes: neededBytes,
+            recentlyTakenBytes: taken ?? 0)
+        writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
+        baseMaker.enforce(budget, at: now)
+        let removed = inventory.applyRetention(
+            budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention,
+            awaitsBase: baseFits(progress, in: budget.keptBytes),
+            now: now, shipping: shipping(at: now))
+        for item in removed { for shipper in shippers { shipper.handleRemoval(of: item) } }
+        for item in removed where !item.file.isBase {
+            removedRetentionEnd = max(removedRetentionEnd, item.writtenAt + settings.retention)
+        }
+        status.isLimitedBySize = now < removedRetentionEnd
+    }
+
+    private func shipping(at now: Int64) -> (HistoryItem) -> HistoryContents.Shipping {
+        let peerWait = shippers.contains(where: \.hasPeers) ? settings.maxPeerWait : 0
+        let maxWait = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
+        return { [shippers] item in
+            let waiting = shippers.filter { $0.progress.lacks(item) }
+            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > maxWait ? .overdue : .due
+        }
+    }
+
+    /// The size of the member's databases and incoming snapshots. The history gives way to their growth without a delay.
+    private var otherOwnBytes: Int {
+        [volume, transfer].flatMap { directory in
+            FileOperations.names(in: directory).compactMap { FileOperations.size(directory + "/" + $0) }
+        }.reduce(0, +)
+    }
+
+    private func baseFits(_ progress: HistoryWriter.Progress, in allowedBytes: Int) -> Bool {
+        let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
+        return settings.retention > 0 && HistoryBudget.bytesNeeded(forBase: bytes) <= allowedBytes
+    }
+
+    private func startBaseIfDue(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
+        let (contents, now) = (inventory.contents, time.monotonic)
+        guard baseMaker.mayStart(at: now) else { return }
+        let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
+        let needed = HistoryBudget.bytesNeeded(forBase: bytes)
+        let fits = baseFits(progress, in: budget.allowedBytes)
+        let isDue =
+            settings.retention > 0 && contents.needsBase(of: bytes, budget, retention: settings.retention, now: now)
+        // A base that does not fit seems due early, but is missed only when the state cannot be rebuilt without it.
+        let isMissing = isDue && !fits && contents.bases.last?.start ?? 0 < contents.window().start.index
+        status.bytesNeededForBase = isMissing ? needed : 0
+        if isMissing, !hasReportedMissingBase {
+            host.report(
+                .baseDoesNotFit(
+                    neededBytes: needed, allowedBytes: budget.allowedBytes, isLimitedByDisk: needed > budget.diskBytes))
+        }
+        hasReportedMissingBase = isMissing || hasReportedMissingBase && !fits
+        // While nothing is recorded, each flush makes the last base snapshot useless.
+        if progress.isInterrupted, let last = baseMaker.lastMadeAt, now - last < settings.archiveInterval { return }
+        let isDueForArchive = shippers.contains {
+            !$0.isFailing
+                && $0.progress.needsBase(
+                    contents, staged: baseMaker.staged, wallTime: time.wall, interval: settings.archiveBaseInterval)
+        }
+        guard isDue && fits || isDueForArchive else { return }
+        baseMaker.start(for: fits ? .history : .archive, bytes: bytes, at: now)
+    }
+
+    private func updateStatus(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
+        let contents = inventory.contents
+        (status.window, status.bytes, status.allowedBytes) = (contents.window(), inventory.bytes, budget.allowedBytes)
+        (status.gaps, status.failures) = (progress.interruptions, inventory.failures + baseMaker.failures)
+        (status.baseIndex, status.baseTime) = (
+            contents.bases.last?.start, contents.bases.last.map { time.wall(of: $0.writtenAt) }
+        )
+        let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
+        status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
+        status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
+        if let pruner { status.destinations[0].failures += pruner.failures }
+    }
+
+    // MARK: Forgetting
+
+    /// Makes the next steps remove each segment that has an entry up to `index`, and all base snapshots, because even a later one
+    /// has the old revisions that were not yet compacted. One request at a time.
+    package func forget(upTo index: UInt64, done: @escaping (StorageError?) -> Void) { forgetting = (index, done) }
+
+    private func continueForgetting(at now: Int64) {
+        guard let (index, done) = forgetting else { return }
+        baseMaker.cancel()
+        let segments = inventory.contents.segments.filter { $0.start < index }
+        if segments.contains(where: \.file.isOpen) { return writer.endSegment() }
+        // An archive that works gets no gap.
+        guard !baseMaker.isRunning, !segments.map(shipping(at: now)).contains(.due) else { return }
+        let items = segments + inventory.contents.bases
+        for item in items + [baseMaker.staged].compactMap({ $0 }) { for shipper in shippers { shipper.handleRemoval(of: item) } }
+        baseMaker.discardStaged()
+        forgetting = nil
+        done(inventory.remove(items))
+    }
+
+    // MARK: Shutdown
+
+    /// Ends the open segment, and gives each destination another attempt. Call it after the last flush, then step until `isDrained`.
+    package func beginShutdown() {
+        isStopping = true
+        pruner?.cancel()
+        baseMaker.cancel()
+        writer.endSegment()
+        for shipper in shippers { shipper.endBackoff() }
+    }
+
+    /// Whether the last step has left no work running, so that each destination has everything or is failing.
+    package var isDrained: Bool {
+        !baseMaker.isRunning && !shippers.contains(where: \.isRunning)
+    }
+
+    /// Cancels the remaining work. No step may follow.
+    package func finishShutdown() { for shipper in shippers { shipper.cancel(inventory.contents) } }
+}

@@ -1,0 +1,88 @@
+import StateStore
+import StorageFiles
+import Synchronization
+
+/// The services that the archiver needs from its process. The server supplies threads and a shell, and the simulator virtual ones.
+package struct ArchiverHost {
+    /// Runs `--archive-command` for the file at `path`, whose name in the archive is `name`. Blocks until the command ends.
+    package typealias Command = @Sendable (_ path: String, _ name: String, CancellationToken) throws(StorageError) -> Void
+
+    /// Blocks until the flush thread has called `StateWriter.freeze`, and returns the result.
+    package typealias Freeze = @Sendable (CancellationToken) -> FrozenState?
+
+    /// Runs the work on another thread, and then requests a step.
+    package let start: (ArchiverWork) -> Void
+    package let runCommand: Command
+    package let freeze: Freeze
+    package let report: (ArchiverEvent) -> Void
+
+    package init(
+        start: @escaping (ArchiverWork) -> Void, runCommand: @escaping Command, freeze: @escaping Freeze = { _ in nil },
+        report: @escaping (ArchiverEvent) -> Void
+    ) { (self.start, self.runCommand, self.freeze, self.report) = (start, runCommand, freeze, report) }
+}
+
+/// The clocks at one step of the archiver, in nanoseconds.
+package struct ArchiverTime: Sendable {
+    package let monotonic: Int64
+    /// Since 1970 UTC.
+    package let wall: Int64
+
+    package init(monotonic: Int64, wall: Int64) { (self.monotonic, self.wall) = (monotonic, wall) }
+
+    /// Converts a past time. One in the future counts as now, so that a wrong clock cannot keep a file forever.
+    func monotonic(of past: Int64) -> Int64 { monotonic - max(0, wall - max(0, past)) }
+    func wall(of past: Int64) -> Int64 { wall - (monotonic - past) }
+}
+
+/// Work that may take long or hang, and that therefore runs apart from the archiver's steps.
+package struct ArchiverWork: Sendable {
+    package enum Kind: String, Sendable {
+        case base, archive, prune
+    }
+
+    package let kind: Kind
+    package let cancellation: CancellationToken
+    package let run: @Sendable () -> Void
+}
+
+/// Started work and its result. The work shares nothing else with the archiver.
+final class ArchiverJob<Value: Sendable>: Sendable {
+    let cancellation = CancellationToken()
+    private let outcome = Mutex<Result<Value, StorageError>?>(nil)
+
+    init(
+        _ kind: ArchiverWork.Kind, on host: ArchiverHost,
+        _ body: @escaping @Sendable (CancellationToken) throws(StorageError) -> Value
+    ) {
+        host.start(
+            ArchiverWork(kind: kind, cancellation: cancellation) { [self] in
+                let result = Result<Value, StorageError> { () throws(StorageError) in try body(cancellation) }
+                outcome.withLock { $0 = result }
+            })
+    }
+
+    /// Nil while the work runs.
+    var result: Result<Value, StorageError>? { outcome.withLock { $0 } }
+}
+
+/// Exponential back-off, from one second on.
+struct Backoff {
+    let maxSeconds: Int64
+    private(set) var failures = 0
+    /// Monotonic nanoseconds.
+    var notBefore = Int64.min
+
+    init(maxSeconds: Int64) { self.maxSeconds = maxSeconds }
+
+    /// Returns the seconds until the next attempt.
+    @discardableResult
+    mutating func recordFailure(at now: Int64) -> Int64 {
+        let seconds = min(1 << min(failures, 20), maxSeconds)
+        failures += 1
+        notBefore = now + seconds * HistorySettings.second
+        return seconds
+    }
+
+    mutating func reset() { (failures, notBefore) = (0, .min) }
+}

@@ -1,0 +1,147 @@
+import History
+import StateStore
+import StateTransfer
+import StorageFiles
+
+/// Makes base snapshots, one at a time.
+struct BaseMaker {
+    enum Purpose {
+        /// Kept in `member/history`, within the budget.
+        case history
+        /// Made in `member/transfer` or, if that lacks the space, in the archive directory, and kept only until it is archived.
+        case archive
+    }
+
+    private struct Copy: Sendable {
+        let position: HistoryPosition
+        let timeline: UInt32
+        /// Measured by the job, because the archive's volume may hang.
+        let bytes: Int
+    }
+
+    private struct Running {
+        let job: ArchiverJob<Copy>
+        let purpose: Purpose
+        let bytes: Int
+        let startedAt: Int64
+    }
+
+    /// A base snapshot up to this size is compacted. That holds back checkpoints, so a larger one is streamed.
+    private static let maxCompactedBytes = Failpoint.limit("ETCLITE_COMPACTED_BASE_BYTES", otherwise: 128 << 20)
+
+    private let stateDatabase: String
+    private let history: String
+    /// The paths at which the copies are made.
+    private let historyPath: String
+    private let transferPath: String
+    private let remotePath: String?
+    /// Whichever of the last two was chosen for the latest copy of `Purpose.archive`.
+    private var archivePath: String
+    private let identity: Identity
+    private let lock: StateFileLock
+    private let host: ArchiverHost
+    private var running: Running?
+    private var backoff = Backoff(maxSeconds: 600)
+    /// A finished base snapshot of `Purpose.archive`.
+    private(set) var staged: HistoryItem?
+    private(set) var failures: UInt64 = 0
+    /// Monotonic nanoseconds.
+    private(set) var lastMadeAt: Int64?
+
+    init(_ directory: DataDirectory, archive: String?, identity: Identity, lock: StateFileLock, host: ArchiverHost) {
+        (stateDatabase, history, self.identity, self.lock, self.host) = (
+            directory.stateDatabase, directory.history, identity, lock, host
+        )
+        historyPath = directory.history + "/base.next"
+        let name = "/base-\(identity.member).next"
+        transferPath = directory.transfer + name
+        remotePath = archive.map { $0 + name }
+        archivePath = transferPath
+    }
+
+    private var isArchivePathLocal: Bool { archivePath == transferPath }
+    var isRunning: Bool { running != nil }
+    /// The size that the running copy will add to the history.
+    var reservedBytes: Int { running.map { $0.purpose == .history ? $0.bytes : 0 } ?? 0 }
+
+    /// The size of the next base snapshot. A streamed one includes the free pages.
+    func expectedBytes(inUse bytes: Int) -> Int {
+        bytes > Self.maxCompactedBytes ? max(bytes, FileOperations.size(stateDatabase) ?? 0) : bytes
+    }
+
+    func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= backoff.notBefore }
+
+    /// Removes what a crash has left in the data directory.
+    func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
+
+    mutating func start(for purpose: Purpose, bytes: Int, at now: Int64) {
+        if purpose == .archive {
+            // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
+            // snapshots and, in the end, writes. The factor leaves room for a snapshot.
+            let free = FileOperations.freeBytes(stateDatabase) ?? 0
+            archivePath = free >= 2 * StateCopy.freeBytesNeeded(toCopy: bytes) ? transferPath : remotePath ?? transferPath
+        }
+        let (path, stateDatabase, identity, lock) = (
+            purpose == .history ? historyPath : archivePath, stateDatabase, identity, lock
+        )
+        let job = ArchiverJob(.base, on: host) { [freeze = host.freeze] (cancellation) throws(StorageError) in
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
+            try FileOperations.remove(path)
+            let frozen = bytes > Self.maxCompactedBytes ? freeze(cancellation) : nil
+            try PreparedCopy(
+                .base, of: stateDatabase, frozen: frozen, identity: identity, at: path, lock: lock, cancellation: cancellation
+            ).save()
+            let (_, state, timeline) = try BackupFile.readMetadata(path)
+            return Copy(position: StateMark(state).position, timeline: timeline, bytes: FileOperations.size(path) ?? 0)
+        }
+        running = Running(job: job, purpose: purpose, bytes: bytes, startedAt: now)
+    }
+
+    func cancel() { running?.job.cancellation.cancel() }
+
+    /// Gives up the space that is no longer allowed.
+    mutating func enforce(_ budget: HistoryBudget, at now: Int64) {
+        if reservedBytes > budget.allowedBytes { cancel() }
+        guard isArchivePathLocal, budget.diskBytes == 0 else { return }
+        cancel()
+        if staged != nil { backoff.recordFailure(at: now) }
+        discardStaged()
+    }
+
+    /// Collects a finished copy. Returns it if it belongs to the history.
+    mutating func collect(at now: Int64) -> HistoryItem? {
+        guard let finished = running, let result = finished.job.result else { return nil }
+        running = nil
+        do throws(StorageError) {
+            let copy = try result.get()
+            let file = HistoryFile(.base(index: copy.position.index), member: identity.member)
+            let path = finished.purpose == .history ? history + "/" + file.name : archivePath
+            Failpoint.hit("history.base-before-rename")
+            if finished.purpose == .history { try FileOperations.rename(historyPath, to: path) }
+            let item = HistoryItem(
+                file, path: path, range: RetainedWindow(start: copy.position, end: copy.position), timeline: copy.timeline,
+                bytes: copy.bytes, writtenAt: now)
+            host.report(.baseMade(index: item.start, bytes: item.bytes))
+            lastMadeAt = now
+            backoff.reset()
+            // However often a base is needed, copying takes at most a fifth of the time.
+            backoff.notBefore = now + max(HistorySettings.second, 4 * (now - finished.startedAt))
+            if finished.purpose == .history { return item }
+            staged = item
+            if item.timeline == Timeline.unassigned { discardStaged() }
+        } catch {
+            let seconds = backoff.recordFailure(at: now)
+            if !finished.job.cancellation.isCancelled {
+                failures += 1
+                host.report(.baseFailed(error, retrySeconds: seconds))
+            }
+        }
+        return nil
+    }
+
+    /// In the archive directory there is nothing to remove, because archiving has removed the file.
+    mutating func discardStaged() {
+        if staged != nil, isArchivePathLocal { try? FileOperations.remove(archivePath) }
+        staged = nil
+    }
+}

@@ -1,0 +1,213 @@
+import Glibc
+import Raft
+import SQLite
+import StateStore
+import StateTransfer
+import StorageFiles
+
+/// The compression and transfer of one file to one destination. It runs on a thread of its own, and can be repeated.
+struct Delivery: Sendable {
+    enum Outcome: Sendable {
+        /// The destination has the file or, if there are any, its substitutes.
+        case archived(substitutes: [HistoryFile], tail: Tail? = nil)
+        /// The directory lacks what it received earlier, as when a volume was unmounted or mounted again. Nothing was copied.
+        case filesMissing(directory: String)
+    }
+
+    /// The newest part of a timeline's directory. Each delivery passes it to the next, so that only the first one lists the directory.
+    struct Tail: Sendable {
+        let timeline: Timeline
+        /// The known files that reach the last archived entry, or go beyond it.
+        let files: [HistoryFile]
+        /// The members whose newest file is not there.
+        let separate: [MemberID]
+    }
+
+    let item: HistoryItem
+    let timeline: Timeline
+    /// `--archive-dir`.
+    let archive: String?
+    /// See `ArchivePeers.substitutes`.
+    let substitutes: [HistoryFile]
+    /// The last entry that this member has had. A segment of its own beyond that is from another history.
+    var lastIndex = UInt64.max
+
+    private var archived: HistoryFile { item.file.compressed }
+
+    /// Throws unless the archive directory is writable.
+    ///
+    /// - Parameter isNew: Whether it may be created. Once it has received files, its absence means that a volume is not mounted,
+    ///   and a new one would be on the wrong disk.
+    static func prepare(_ archive: String, isNew: Bool) throws(StorageError) {
+        guard FileSystem.simulated == nil else { return }
+        if isNew { try FileOperations.makeDurableDirectory(archive) }
+        guard access(archive, R_OK | W_OK | X_OK) != 0 else { return }
+        let reason = FileOperations.errorText(errno)
+        throw .failed(
+            "cannot write to \(archive): \(reason); mount its volume, or make it a directory that this user can write to")
+    }
+
+    /// Compresses the file into the archive directory, unless its substitutes are there.
+    ///
+    /// - Parameters:
+    ///   - expected: An index that the timeline's directory must have received already.
+    ///   - peerFiles: The newest file of each other member.
+    /// - Throws: `corrupted` only if the local file is damaged.
+    func copy(
+        into archive: String, expecting expected: UInt64?, tail: Tail?, peerFiles: [HistoryFile],
+        _ cancellation: CancellationToken
+    ) throws(StorageError) -> Outcome {
+        let directory = "\(archive)/\(timeline)"
+        func exists(_ file: HistoryFile) -> Bool { FileOperations.exists(directory + "/" + file.name) }
+        func hasExpected(_ files: [HistoryFile]) -> Bool {
+            guard let expected else { return true }
+            // A later base snapshot counts, because pruning may remove all segments up to one.
+            return files.contains { $0.end >= expected && ($0.isBase || $0.start < expected) && exists($0) }
+        }
+        var files = tail?.files ?? []
+        if tail?.timeline != timeline || !hasExpected(files) {
+            files = HistoryFile.all(named: try FileOperations.list(directory))
+            guard hasExpected(files) else { return .filesMissing(directory: directory) }
+            // Pruning may have left no overlapping file to compare with.
+            if !item.file.isBase,
+                let ahead = files.last(where: { !$0.isBase && $0.member == item.file.member && $0.end > lastIndex })
+            {
+                throw conflict(with: directory + "/" + ahead.name)
+            }
+        }
+        let found = substitutes.allSatisfy(exists) ? substitutes : []
+        if found.isEmpty {
+            try write(into: directory, beside: files, cancellation)
+            // A base snapshot that had no space in the data directory.
+            if FileOperations.directoryOf(item.path) == archive { try FileOperations.remove(item.path) }
+        }
+        let added = found.isEmpty ? [archived] : found
+        files = (files.filter { !added.contains($0) } + added).filter { $0.end >= item.end }
+        let separate = peerFiles.filter { !exists($0) }.map(\.member)
+        return .archived(substitutes: found, tail: Tail(timeline: timeline, files: files, separate: separate))
+    }
+
+    private func write(into directory: String, beside files: [HistoryFile], _ cancellation: CancellationToken)
+        throws(StorageError)
+    {
+        try FileOperations.makeDurableDirectory(directory)
+        let (target, partial) = (directory + "/" + archived.name, partialPath(in: directory))
+        defer { try? FileOperations.remove(partial) }
+        let segment = try openSource(cancellation)
+        for file in files where !file.isBase && !file.isOpen && file.start < item.end && file.end > item.start {
+            if segment != nil, file != archived { _ = try compare(segment, with: file, in: directory, cancellation) }
+        }
+        if FileOperations.exists(target) {
+            // The bytes may differ, because a member that applies entries again after a restart also records them again. The
+            // process that copied the file may have ended before the name was durable.
+            if try compare(segment, with: archived, in: directory, cancellation) {
+                return try FileOperations.synchronize(directory)
+            }
+            try archived.setAside(in: directory)
+        }
+        try FileOperations.remove(partial)
+        try Zstd.compress(item.path, to: partial, cancellation)
+        Failpoint.hit("archive.before-sync")
+        try FileOperations.synchronize(partial)
+        Failpoint.hit("archive.before-rename")
+        try FileOperations.rename(partial, to: target)
+        Failpoint.hit("archive.after-rename")
+    }
+
+    /// One name for each kind of file, so that crashes cannot leave many.
+    private func partialPath(in directory: String) -> String {
+        "\(directory)/\(item.file.isBase ? "base" : "log")-\(item.file.member).partial"
+    }
+
+    /// Runs the archive command, on the copy in the archive directory if there is one. Such a copy is never skipped, because the
+    /// command may be what moves it away.
+    ///
+    /// - Parameter staging: The directory for a compressed copy otherwise.
+    func run(_ command: ArchiverHost.Command, staging: String, _ cancellation: CancellationToken) throws(StorageError) -> Outcome
+    {
+        // Without a directory in it, so that PostgreSQL's `cp %p DIR/%f` works.
+        let flatName = HistoryFile(item.file.kind, member: item.file.member, prefix: timeline, isCompressed: true).name
+        if let copy = archive.map({ "\($0)/\(timeline)/\(archived.name)" }), FileOperations.exists(copy) {
+            try command(copy, flatName, cancellation)
+        } else {
+            guard substitutes.isEmpty else { return .archived(substitutes: substitutes) }
+            _ = try openSource(cancellation)
+            let (copy, partial) = (staging + "/" + archived.name, partialPath(in: staging))
+            defer { for path in [copy, partial] { try? FileOperations.remove(path) } }
+            try FileOperations.makeDurableDirectory(staging)
+            try Zstd.compress(item.path, to: partial, cancellation)
+            // The command of a killed server may still be running, and must not find half a file.
+            try FileOperations.rename(partial, to: copy)
+            try command(copy, flatName, cancellation)
+        }
+        Failpoint.hit("archive.after-command")
+        return .archived(substitutes: [])
+    }
+
+    /// Reads every page of a segment. Returns nil for a base snapshot, which was verified when it was made.
+    private func openSource(_ cancellation: CancellationToken) throws(StorageError) -> Segment? {
+        guard !FileOperations.isAbsent(item.path) else { throw .removed(file: item.path) }
+        return item.file.isBase ? nil : try openVerified(item.file, at: item.path, cancellation)
+    }
+
+    private func openVerified(_ file: HistoryFile, at path: String, _ cancellation: CancellationToken) throws(StorageError)
+        -> Segment?
+    {
+        try FileOperations.requireFile(path, followLinks: true)
+        let segment = try Segment(mapErrors { () throws(SQLiteError) in try Connection(path, as: .immutable) }, file)
+        segment?.interrupt { cancellation.isCancelled }
+        try segment?.verify()
+        return segment
+    }
+
+    /// Throws if an archived file contradicts this one. That happens when an old copy of the data directories was put back: the
+    /// timeline is the same, but the history continues differently.
+    ///
+    /// - Parameter segment: The result of `openSource`.
+    /// - Returns: Whether the archived file is intact.
+    private func compare(_ segment: Segment?, with file: HistoryFile, in directory: String, _ cancellation: CancellationToken)
+        throws(StorageError) -> Bool
+    {
+        let path = directory + "/" + file.name
+        let isSame: Bool
+        do throws(StorageError) {
+            // On the archive's volume, so that a hostile file cannot fill the member's.
+            let plain = file.isCompressed ? partialPath(in: directory) : path
+            if file.isCompressed {
+                try FileOperations.remove(plain)
+                try Zstd.decompress(path, to: plain, cancellation)
+            }
+            if let segment {
+                guard let other = try openVerified(file, at: plain, cancellation) else { return false }
+                isSame = try agrees(segment, with: other)
+            } else {
+                _ = try BackupFile.verify(plain, cancellation)
+                isSame = try BackupFile.readMetadata(plain).1 == BackupFile.readMetadata(item.path).1
+            }
+        } catch {
+            if case .corrupted(item.path, _, _) = error { throw error }
+            // A file that cannot be read just now may still contradict this one. That of another member may never be readable.
+            guard error.isCorruption || file.member != item.file.member || FileOperations.isAbsent(path) else { throw error }
+            return false
+        }
+        guard isSame else { throw conflict(with: path) }
+        return true
+    }
+
+    /// Another member's file need only have the same entry. If that member had a wrong state, the archive needs this copy most.
+    private func agrees(_ segment: Segment, with other: Segment) throws(StorageError) -> Bool {
+        let (end, otherEnd) = (segment.header.end, other.header.end)
+        let index = min(end.index, otherEnd.index)
+        let (ours, theirs) = (try segment.position(at: index), try other.position(at: index))
+        guard other.header.file.member == item.file.member else {
+            return ours.term == theirs.term && ours.position.time == theirs.position.time
+        }
+        return end.index == otherEnd.index ? end == otherEnd : ours == theirs
+    }
+
+    private func conflict(with path: String) -> StorageError {
+        .rejected(
+            "\(path) has a different history for the same indexes, as after an old copy of the data directory was put back; "
+                + "move \(FileOperations.directoryOf(path)) out of the archive, or choose another --archive-dir")
+    }
+}

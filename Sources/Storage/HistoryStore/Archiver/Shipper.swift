@@ -1,0 +1,271 @@
+import Codec
+import History
+import StateStore
+import StorageFiles
+
+/// Passes closed segments and base snapshots to one destination in order, and retries until each has arrived.
+///
+/// It skips what another member has delivered there; see `ArchivePeers`.
+final class Shipper {
+    enum Destination: Equatable {
+        case directory(String)
+        case command(String)
+    }
+
+    private struct Running {
+        let item: HistoryItem
+        let job: ArchiverJob<Delivery.Outcome>
+    }
+
+    private let destination: Destination
+    private let settings: HistorySettings
+    private let identity: Identity
+    private let host: ArchiverHost
+    private let progressPath: String
+    private let transfer: String
+    private var peers = ArchivePeers()
+    /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
+    private var receipts: [ArchiveReport.Receipt] = []
+    private var tail: Delivery.Tail?
+    private var logEndAtStart: UInt64 = 0
+    /// False while a shutdown or a `forget` waits for the archive.
+    var mayWaitForPeers = true
+    private(set) var progress = ArchiveProgress()
+    private var running: [Running] = []
+    private var backoff = Backoff(maxSeconds: 30)
+    private var status: ArchiverStatus.Destination
+    /// Whether the gap that retention is making has been counted.
+    private var isDropping = false
+    private var isStored = true
+    /// The check of the directory at the start, so that a failure does not wait for the first segment.
+    private var probe: ArchiverJob<Void>?
+    /// When the probe or the copy of a segment began, or was last reported as hanging.
+    private var waitingSince: Int64 = 0
+
+    private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
+
+    init(
+        _ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity, host: ArchiverHost
+    ) {
+        (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
+        status = ArchiverStatus.Destination(name: { if case .directory = destination { "dir" } else { "command" } }())
+        transfer = directory.transfer
+        progressPath = "\(directory.history)/archive-\(status.name).progress"
+    }
+
+    private var flag: String { "--archive-\(status.name)" }
+
+    private var text: String {
+        switch destination {
+        case .directory(let text), .command(let text): text
+        }
+    }
+
+    private var progressKey: String { "\(identity.cluster) \(identity.member) \(text)" }
+    private var destinationHash: UInt64 { UInt64(ArchiveProgress.checksum([], "\(flag) \(text)")) }
+
+    func report(isAvailable: Bool) -> ArchiveReport {
+        ArchiveReport(destination: destinationHash, isAvailable: isAvailable && !isFailing, receipts: receipts)
+    }
+
+    func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: Int64) {
+        peers.update(reports, destination: destinationHash, index: index, at: now)
+    }
+
+    var hasPeers: Bool { !peers.isEmpty }
+    var isFailing: Bool { backoff.failures > 0 }
+    var isRunning: Bool { !running.isEmpty }
+
+    /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
+    func load(logEnd: UInt64, at now: Int64) {
+        logEndAtStart = logEnd
+        let stored = ArchiveProgress(path: progressPath, key: progressKey)
+        if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
+        guard case .directory(let archive) = destination else { return }
+        waitingSince = now
+        probe = ArchiverJob(.archive, on: host) { [isNew] (_) throws(StorageError) in try Delivery.prepare(archive, isNew: isNew)
+        }
+    }
+
+    private var isNew: Bool { progress == ArchiveProgress() }
+
+    /// Reports a failed probe, and a volume that hangs. A command has a timeout of its own.
+    private func checkDirectory(at now: Int64) {
+        guard case .directory(let archive) = destination else { return }
+        func report(_ error: StorageError) {
+            status.failures += 1
+            host.report(.archiveUnusable(error))
+        }
+        if let result = probe?.result {
+            probe = nil
+            if case .failure(let error) = result { report(error) }
+        }
+        guard probe != nil || running.contains(where: { !$0.item.file.isBase }),
+            now - waitingSince >= Self.hangSeconds * HistorySettings.second
+        else { return }
+        waitingSince = now
+        report(.failed("\(archive) has not responded for \(Self.hangSeconds) s; check its volume"))
+    }
+
+    /// Without the progress, the next process archives some files again, and takes those that are gone by then for a gap.
+    private func store() {
+        do throws(StorageError) {
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath))
+            try progress.store(at: progressPath, key: progressKey)
+            isStored = true
+        } catch {
+            if isStored { host.report(.progressNotStored(destination: flag, error)) }
+            isStored = false
+        }
+    }
+
+    /// Collects finished deliveries. Returns the local files that proved to be damaged or missing.
+    func collect(at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
+        if !isStored { store() }
+        var unusable: [(item: HistoryItem, error: StorageError)] = []
+        for delivery in running {
+            guard let result = delivery.job.result else { continue }
+            running.removeAll { $0.job === delivery.job }
+            switch result {
+            case .success(.archived(let substitutes, let tail)):
+                if let tail, !delivery.item.file.isBase { (self.tail, peers.separate) = (tail, tail.separate) }
+                record(delivery.item, substitutes: substitutes, at: time)
+            case .success(.filesMissing(let path)):
+                status.failures += 1
+                host.report(.archiveEmptied(path: path))
+                (progress, receipts, tail) = (ArchiveProgress(), [], nil)
+                store()
+            case .failure where delivery.job.cancellation.isCancelled: break
+            case .failure(let error):
+                status.failures += 1
+                let seconds = backoff.recordFailure(at: time.monotonic)
+                host.report(.shippingFailed(destination: flag, delivery.item.file, error, retrySeconds: seconds))
+                switch error {
+                case .corrupted(let file, _, _), .removed(let file):
+                    if file == delivery.item.path { unusable.append((delivery.item, error)) }
+                default: break
+                }
+            }
+        }
+        checkDirectory(at: time.monotonic)
+        return unusable
+    }
+
+    private func record(_ item: HistoryItem, substitutes: [HistoryFile], at time: ArchiverTime) {
+        if isFailing { host.report(.shippingRecovered(destination: flag)) }
+        backoff.reset()
+        if !item.file.isBase {
+            if item.start > progress.end, progress.end > 0 || isDropping {
+                if !isDropping { status.gaps += 1 }
+                host.report(.archiveGap(destination: flag, first: progress.end + 1, last: item.start))
+            }
+            isDropping = false
+        }
+        if substitutes.isEmpty {
+            // The same command may lead to another place on each host. The base makes this one restorable even then.
+            if case .command = destination, progress.isStandby, !item.file.isBase { progress.requireNewBase() }
+            progress.add(item, wallTime: time.wall)
+            receipts = receipts.suffix(ArchiveReport.maxReceipts - 1)
+            receipts.append(ArchiveReport.Receipt(timeline: item.timeline, start: item.start, end: item.end))
+        } else {
+            progress.add(substitutes, for: item, wallTime: time.wall)
+            host.report(.archivedByPeer(item.file))
+        }
+        store()
+    }
+
+    /// The oldest segment and the oldest base snapshot that the destination lacks, in log order.
+    private func next(_ contents: HistoryContents, staged: HistoryItem?) -> [HistoryItem] {
+        let base = (contents.bases + [staged].compactMap { $0 }).filter(progress.lacks).min { $0.start < $1.start }
+        guard let segment = contents.segments.first(where: progress.lacks) else { return [base].compactMap { $0 } }
+        guard let base else { return [segment] }
+        // A base snapshot does not wait for the segment in which it lies to be closed.
+        return base.start <= segment.start || segment.file.isOpen ? [base, segment] : [segment, base]
+    }
+
+    /// A process delivers its first file itself, and so does one after a failure, so that a broken destination shows before it
+    /// is needed.
+    private func mayRelyOnPeers(for item: HistoryItem) -> Bool { !receipts.isEmpty && !isFailing && !peers.isDisputed(item) }
+
+    private func substitutes(for item: HistoryItem) -> [HistoryFile] {
+        guard !item.file.isBase, mayRelyOnPeers(for: item) else { return [] }
+        return peers.substitutes(for: item, after: progress.timeline == item.timeline ? progress.end : 0)
+    }
+
+    private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
+        mayRelyOnPeers(for: item) && mayWaitForPeers && time.monotonic - item.writtenAt < settings.maxPeerWait
+            && peers.hasArchiver(before: identity.member, at: time.monotonic)
+            && (!item.file.isBase
+                || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
+    }
+
+    /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for a base
+    /// snapshot, whose copy may take much longer than the archive interval.
+    ///
+    /// - Parameter previous: The destination that must have a file first.
+    func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
+        let now = time.monotonic
+        guard now >= backoff.notBefore else { return }
+        for item in next(contents, staged: staged) {
+            let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.progress.lacks(item) != true
+            let substitutes = substitutes(for: item)
+            if substitutes.isEmpty, item != staged, isLeftToPeer(item, at: time) {
+                if item.file.isBase, item.end <= progress.end {
+                    progress.skip(base: item)
+                    store()
+                }
+                continue
+            }
+            let delivery = Delivery(
+                item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
+                archive: settings.archiveDirectory, substitutes: substitutes,
+                lastIndex: max(logEndAtStart, contents.state.index, item.end))
+            switch destination {
+            case .directory(let archive):
+                guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
+                // A command may move the files away.
+                let expected = settings.archiveCommand == nil && progress.timeline == item.timeline ? progress.end : nil
+                if !item.file.isBase { waitingSince = now }
+                let newest = peers.files(of: item.timeline).compactMap(\.last)
+                let job = ArchiverJob(.archive, on: host) { [isNew, tail] (cancellation) throws(StorageError) in
+                    try Delivery.prepare(archive, isNew: isNew)
+                    return try delivery.copy(into: archive, expecting: expected, tail: tail, peerFiles: newest, cancellation)
+                }
+                running.append(Running(item: item, job: job))
+            case .command:
+                guard isReady, running.isEmpty else { return }
+                let job = ArchiverJob(.archive, on: host) {
+                    [command = host.runCommand, transfer] (cancellation) throws(StorageError) in
+                    try delivery.run(command, staging: transfer, cancellation)
+                }
+                running.append(Running(item: item, job: job))
+            }
+        }
+    }
+
+    /// Called for a file that retention has removed. An open file keeps its space, so its delivery must end.
+    func handleRemoval(of item: HistoryItem) {
+        for delivery in running where delivery.item.file == item.file { delivery.job.cancellation.cancel() }
+        guard !item.file.isBase, progress.lacks(item), !isDropping else { return }
+        isDropping = true
+        status.gaps += 1
+        host.report(.droppedUnarchived(destination: flag, first: max(item.start, progress.end) + 1))
+    }
+
+    /// Allows another attempt at once.
+    func endBackoff() { backoff.reset() }
+
+    /// Ends the deliveries of a process that stops.
+    func cancel(_ contents: HistoryContents) {
+        for delivery in running { delivery.job.cancellation.cancel() }
+        guard let segment = contents.segments.first(where: progress.lacks) else { return }
+        host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))
+    }
+
+    func status(_ contents: HistoryContents, staged: HistoryItem?, at now: Int64) -> ArchiverStatus.Destination {
+        var status = status
+        (status.index, status.time, status.isRestorable) = (progress.end, progress.endTime, progress.isRestorable)
+        status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
+        return status
+    }
+}

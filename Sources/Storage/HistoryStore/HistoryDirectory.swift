@@ -1,0 +1,218 @@
+import Glibc
+import History
+import Raft
+import SQLite
+import StateStore
+import StorageFiles
+
+/// The segments and base snapshots of `member/history`, or of a part of an `ArchivedTimeline`, as listed at one moment.
+///
+/// The directory is never modified, and a server may be writing to it. A file that cannot be read is listed as such, because others
+/// may cover for it. A file of another history is an error, because nothing tells which of the two is meant. Confined to one thread.
+package final class HistoryDirectory: HistoryExtent {
+    package struct UnreadableFile: Sendable {
+        package let file: HistoryFile
+        package let error: StorageError
+
+        package var end: UInt64 { file.end }
+    }
+
+    /// The entries after `start` and up to `end`, which no readable segment has.
+    package struct Gap: Equatable, Sendable {
+        package let start: HistoryPosition
+        package let end: HistoryPosition
+    }
+
+    package let path: String
+    /// The timeline of the newest file; nil if none is readable.
+    package let timeline: Timeline?
+    /// Ordered by their first index, including redundant copies.
+    package let segments: [SegmentCatalog.Item]
+    /// Ordered by index. Each agrees with the segments.
+    package let bases: [BaseSnapshot]
+    package let unreadable: [UnreadableFile]
+    /// A base snapshot that no segment reaches forms an empty window.
+    package let history: RecordedHistory
+
+    /// Joins files of an archive, which must all belong to one timeline.
+    convenience init(archived path: String, segments: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable: [UnreadableFile])
+        throws(StorageError)
+    {
+        let listing = Listing(path, segments: segments, bases: bases, unreadable: unreadable)
+        let found = listing.timelines.map(\.timeline)
+        if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned }) ?? found.first {
+            try listing.requireAll(belongTo: "timeline \(expected)") {
+                $0.cluster == expected.cluster && [expected.number, Timeline.unassigned].contains($0.number)
+            }
+        }
+        try self.init(listing, current: nil)
+    }
+
+    /// Opens a member's own history, which continues across `--force-new-cluster` and so may have several timelines.
+    ///
+    /// - Parameters:
+    ///   - cluster: The member's cluster; nil if its log is unreadable.
+    ///   - current: The state in `tree.db`; see `RecordedHistory.init`.
+    package convenience init(of directory: DataDirectory, cluster: MemberID?, current: HistoryPosition? = nil)
+        throws(StorageError)
+    {
+        let listing = try Listing(directory.history)
+        if let cluster = cluster ?? listing.timelines.first?.timeline.cluster {
+            try listing.requireAll(belongTo: "cluster \(cluster)") { $0.cluster == cluster }
+        }
+        try self.init(listing, current: current)
+    }
+
+    private init(_ listing: Listing, current: HistoryPosition?) throws(StorageError) {
+        var listing = listing
+        history = try listing.link(current: current)
+        (path, segments, bases, unreadable) = (listing.path, listing.segments, listing.bases, listing.unreadable)
+        let found = listing.timelines.sorted { $0.index < $1.index }.map(\.timeline)
+        timeline = Archive.timeline(of: listing.path) ?? found.last { $0.number != Timeline.unassigned } ?? found.last
+    }
+
+    package var windows: [RetainedWindow] { history.windows }
+
+    package var restorable: [RetainedWindow] {
+        windows.compactMap { window in
+            if window.start == StateMark.origin.position { return window }
+            return bases.first { window.contains($0.mark.index) }.map { RetainedWindow(start: $0.mark.position, end: window.end) }
+        }
+    }
+
+    /// Puts the readable files into a new directory, durably. Closed files never change, so they are linked where that is possible.
+    package func copy(to directory: String) throws(StorageError) {
+        let files = segments.map { ($0.path, $0.header.file) } + bases.map { ($0.path, $0.file) }
+        guard !files.isEmpty else { return }
+        try FileOperations.makeDirectories(directory)
+        for (source, file) in files {
+            let target = directory + "/" + file.name
+            if FileOperations.exists(target) { continue }
+            let isLinked = !file.isOpen && FileOperations.kind(source) == .file && link(source, target) == 0
+            if !isLinked { try FileOperations.copy(source, to: target) }
+            try FileOperations.synchronize(target)
+        }
+    }
+}
+
+/// The files of a directory, divided into readable and unreadable ones.
+private struct Listing {
+    let path: String
+    private(set) var segments: [SegmentCatalog.Item]
+    private(set) var bases: [BaseSnapshot] = []
+    private(set) var unreadable: [HistoryDirectory.UnreadableFile] = []
+
+    /// Lists a member's history.
+    init(_ path: String) throws(StorageError) {
+        var (bases, unreadable) = ([BaseSnapshot](), [HistoryDirectory.UnreadableFile]())
+        let names = try FileOperations.list(path)
+        for name in names {
+            guard let file = HistoryFile(extendedName: name), file.prefix == nil, !names.contains(file.name) else { continue }
+            let error = StorageError.rejected("\(path)/\(name) cannot be read; decompress or decrypt it to \(file.name)")
+            unreadable.append(.init(file: file, error: error))
+        }
+        for file in HistoryFile.all(named: names) where file.isBase {
+            do { bases.append(try BaseSnapshot(file, in: path)) } catch {
+                // Retention may have removed it meanwhile.
+                if !FileOperations.isAbsent(path + "/" + file.name) { unreadable.append(.init(file: file, error: error)) }
+            }
+        }
+        let listed = SegmentCatalog(directory: path).list()
+        if let failure = listed.failure { throw failure }
+        unreadable += listed.unreadable.map { .init(file: $0.file, error: $0.error) }
+        self.init(path, segments: listed.segments, bases: bases, unreadable: unreadable)
+    }
+
+    init(
+        _ path: String, segments found: [SegmentCatalog.Item], bases: [BaseSnapshot],
+        unreadable failed: [HistoryDirectory.UnreadableFile]
+    ) {
+        (self.path, segments, self.bases) = (path, found, bases)
+        for (file, error) in failed.map({ ($0.file, $0.error) }) {
+            guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {
+                unreadable.append(.init(file: file, error: error))
+                continue
+            }
+            do { if let copy = try rolledBackCopy(of: file, in: path) { segments.append(copy) } } catch {
+                unreadable.append(.init(file: file, error: error))
+            }
+        }
+        segments.sort { $0.header.start.index < $1.header.start.index }
+    }
+
+    /// A crash during a commit leaves a hot journal, and SQLite reads the file only after a writer has rolled that back.
+    private func rolledBackCopy(of file: HistoryFile, in path: String) throws(StorageError) -> SegmentCatalog.Item? {
+        let scratch = try ScratchDirectory()
+        for name in [file.name + "-journal", file.name] {
+            try FileOperations.requireFile(path + "/" + name, followLinks: true)
+            try FileOperations.copy(path + "/" + name, to: scratch.path + "/" + name)
+        }
+        guard let closed = try HistoryWriter.close(file, in: scratch.path),
+            let segment = try Segment.open(closed, in: scratch.path)
+        else { return nil }
+        return SegmentCatalog.Item(directory: scratch.path, header: segment.header, owner: scratch)
+    }
+
+    var timelines: [(path: String, index: UInt64, timeline: Timeline)] {
+        segments.map { ($0.path, $0.header.end.index, $0.header.timeline) } + bases.map { ($0.path, $0.mark.index, $0.timeline) }
+    }
+
+    func requireAll(belongTo expected: String, _ belongs: (Timeline) -> Bool) throws(StorageError) {
+        guard let foreign = timelines.first(where: { !belongs($0.timeline) }) else { return }
+        throw .rejected("\(foreign.path) belongs to timeline \(foreign.timeline), not to \(expected); move it out of \(path)")
+    }
+
+    /// Joins the files to one history. A segment that proves to be damaged or is outvoted on the way becomes unreadable.
+    mutating func link(current: HistoryPosition?) throws(StorageError) -> RecordedHistory {
+        while true {
+            do throws(StorageError) {
+                let voters = segments
+                var outvoted: [String: UInt64] = [:]
+                func isSettled(at index: UInt64) -> Bool {
+                    guard let losers = ArchiveVote(voters, at: index).outvoted else { return false }
+                    for loser in losers { outvoted[loser.path] = index }
+                    return true
+                }
+                let history = try RecordedHistory(
+                    segments, bases: bases.map(\.mark.position), current: current, isSettled: isSettled)
+                if outvoted.isEmpty { for base in bases { try require(base, agreesWith: history, isSettled) } }
+                if outvoted.isEmpty { return history }
+                for segment in voters {
+                    guard let index = outvoted[segment.path] else { continue }
+                    unreadable.append(.init(file: segment.header.file, error: ArchiveVote.error(for: segment.path, at: index)))
+                }
+                segments.removeAll { outvoted[$0.path] != nil }
+            } catch {
+                guard case .corrupted(let file, _, _) = error, let offset = segments.firstIndex(where: { $0.path == file }),
+                    (try? segments[offset].open().verify()) == nil
+                else { throw error }
+                unreadable.append(.init(file: segments.remove(at: offset).header.file, error: error))
+            }
+        }
+    }
+
+    private func require(_ base: BaseSnapshot, agreesWith history: RecordedHistory, _ isSettled: (UInt64) -> Bool)
+        throws(StorageError)
+    {
+        let mark = base.mark
+        var conflict = bases.first { $0.mark.index == mark.index && $0.mark != mark }?.path
+        if let item = history.parts.first(where: { $0.start <= mark.index && mark.index <= $0.end })?.segment {
+            let segment = try item.open()
+            // Members flush at different entries, so another member's segment may have no hash for this one.
+            let isSame =
+                if let recorded = try segment.marks().first(where: { $0.index == mark.index }) {
+                    recorded == mark
+                } else {
+                    try segment.position(at: mark.index) == (mark.position, mark.term)
+                }
+            let isAccepted =
+                isSame
+                || ArchiveVote(segments, at: mark.index).confirms(mark, against: item.header.file.member) && isSettled(mark.index)
+            if !isAccepted { conflict = item.path }
+        }
+        guard let conflict else { return }
+        throw .rejected(
+            "\(base.path) and \(conflict) disagree about index \(mark.index), so they belong to different histories; "
+                + "move the files of one of the two out of \(path)")
+    }
+}

@@ -1,0 +1,246 @@
+import History
+import MVCC
+import Raft
+import StorageFiles
+
+/// The history in a set of segments. Segments may overlap, as after a restart or when several members feed one archive.
+/// Confined to one thread.
+package final class RecordedHistory: ChangeSource {
+    /// The entries after `start`, up to the end of a segment.
+    package struct Part: Sendable {
+        package let segment: SegmentCatalog.Item
+        package let start: UInt64
+
+        package var end: UInt64 { segment.header.end.index }
+    }
+
+    /// In order and without overlaps.
+    package private(set) var parts: [Part] = []
+    package private(set) var windows: [RetainedWindow] = []
+    /// Polled during queries; true ends them with an error.
+    package var isCancelled: () -> Bool = { false }
+    /// Restricts all queries, including their cursors, to some keys. Nil shows all.
+    package var isVisible: (([UInt8]) -> Bool)?
+
+    /// - Parameters:
+    ///   - bases: The states of base snapshots. One that no segment reaches forms an empty window.
+    ///   - current: The present state of the member, if the segments are its own. Without a segment that reaches it, it forms an
+    ///     empty window, because nothing has changed since.
+    ///   - isSettled: Is asked whether segments may disagree at an index, because the caller decides between them.
+    /// - Throws: `corrupted` if two segments disagree about an entry, so that they belong to different histories.
+    package init(
+        _ segments: [SegmentCatalog.Item], bases: [HistoryPosition] = [], current: HistoryPosition? = nil,
+        isSettled: (UInt64) -> Bool = { _ in false }
+    )
+        throws(StorageError)
+    {
+        let ordered = segments.sorted {
+            ($0.header.start.index, $1.header.end.index) < ($1.header.start.index, $0.header.end.index)
+        }
+        for segment in ordered {
+            let header = segment.header
+            guard let last = parts.last, header.start.index <= last.end else {
+                parts.append(Part(segment: segment, start: header.start.index))
+                windows.append(RetainedWindow(start: header.start.position, end: header.end.position))
+                continue
+            }
+            // No earlier segment starts later than this one, so the one that ends first ends within the other.
+            guard header.end.index > last.end else {
+                try RecordedHistory.require(last.segment, agreesWithEndOf: segment, isSettled)
+                continue
+            }
+            try RecordedHistory.require(segment, agreesWithEndOf: last.segment, isSettled)
+            parts.append(Part(segment: segment, start: last.end))
+            windows[windows.count - 1].end = header.end.position
+        }
+        for base in bases where !windows.contains(where: { $0.contains(base.index) }) {
+            windows.insert(RetainedWindow(start: base, end: base), at: windows.count { $0.end.index < base.index })
+        }
+        if let current, windows.last.map({ $0.end.index < current.index }) ?? true {
+            windows.append(RetainedWindow(start: current, end: current))
+        }
+    }
+
+    private static func require(
+        _ segment: SegmentCatalog.Item, agreesWithEndOf other: SegmentCatalog.Item, _ isSettled: (UInt64) -> Bool
+    ) throws(StorageError) {
+        let mark = other.header.end
+        let isSame =
+            if let own = [segment.header.start, segment.header.end].first(where: { $0.index == mark.index }) {
+                own == mark
+            } else {
+                try segment.open().position(at: mark.index) == (mark.position, mark.term)
+            }
+        guard isSame || isSettled(mark.index), segment.header.timeline.cluster == other.header.timeline.cluster else {
+            throw .corrupted(
+                file: segment.path, location: "index \(mark.index)",
+                reason: "it belongs to another history than \(other.path); move the files of one of the two away")
+        }
+    }
+
+    /// Runs `body` for each segment that has entries after `start` and up to `end`, with that part of the range, until it
+    /// returns false.
+    ///
+    /// - Parameter space: Skips the segments in which this store did not change, without opening them.
+    package func visitSegments(
+        changing space: KeySpace? = nil, after start: UInt64, upTo end: UInt64,
+        _ body: (Segment, _ start: UInt64, _ end: UInt64) throws(StorageError) -> Bool
+    ) throws(HistoryError) {
+        try windows.require(after: start, upTo: end)
+        for part in parts where start < end && part.end > start && part.start < end {
+            let header = part.segment.header
+            if let space, header.start.position.revision(of: space) == header.end.position.revision(of: space) { continue }
+            let shouldContinue = try read(part) { (segment) throws(StorageError) in
+                try body(segment, max(start, part.start), min(end, part.end))
+            }
+            guard shouldContinue else { return }
+        }
+    }
+
+    private func read<Value>(_ part: Part, _ body: (Segment) throws(StorageError) -> Value) throws(HistoryError) -> Value {
+        guard !isCancelled() else { throw .unreadable("the query was cancelled") }
+        do throws(StorageError) {
+            let segment = try part.segment.open()
+            segment.interrupt(when: isCancelled)
+            return try body(segment)
+        } catch { throw .unreadable(error.description) }
+    }
+
+    // MARK: ChangeSource
+
+    package func index(at moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64 {
+        guard let newest = windows.last?.end else { throw .notRetained([]) }
+        switch moment {
+        case .index(let index):
+            try windows.require(after: index, upTo: index)
+            return index
+        case .revision(let revision):
+            guard let window = windows.first(where: { $0.end.revision(of: space) >= revision }) else { throw .notYet(newest) }
+            if window.start.revision(of: space) == revision { return window.start.index }
+            guard window.start.revision(of: space) < revision,
+                let part = parts.first(where: { $0.segment.header.end.position.revision(of: space) >= revision }),
+                let index = try read(
+                    part,
+                    { (segment) throws(StorageError) in
+                        try segment.firstIndex(after: part.start, reaching: revision, in: space)
+                    })
+            else { throw .notRetained(windows) }
+            return index
+        case .time(let time):
+            let found = try TimeSearch.index(
+                at: time, steps: time == .max ? [] : clockSteps(), last: newest.index, scan: addTimes)
+            guard let found else { throw .notRetained(windows) }
+            return found
+        }
+    }
+
+    package func clockSteps() throws(HistoryError) -> [ClockStep] {
+        var steps: [ClockStep] = []
+        for part in parts where part.segment.header.hasClockSteps {
+            steps += try read(part) { (segment) throws(StorageError) in try segment.clockSteps(after: part.start, upTo: part.end)
+            }
+        }
+        return steps
+    }
+
+    /// Adds all entries to a search. Only the segments in which the clock may pass its time are opened.
+    package func addTimes(to search: inout TimeSearch) throws(HistoryError) {
+        for window in windows {
+            search.startWindow(at: window.start)
+            for part in parts where window.contains(part.end) {
+                let header = part.segment.header
+                if search.addEntries(after: part.start, upTo: part.end, minTime: header.minTime, maxTime: header.maxTime) {
+                    continue
+                }
+                let times = try read(part) { (segment) throws(StorageError) in
+                    try segment.times(after: part.start, upTo: part.end)
+                }
+                for (index, time) in times { search.addEntry(index, time: time) }
+            }
+        }
+    }
+
+    package func position(at index: UInt64) throws(HistoryError) -> HistoryPosition {
+        try windows.require(after: index, upTo: index)
+        if let known = windows.flatMap({ [$0.start, $0.end] }).first(where: { $0.index == index }) { return known }
+        guard let part = parts.first(where: { $0.end >= index }) else { throw .notRetained(windows) }
+        return try read(part) { (segment) throws(StorageError) in try segment.position(at: index).position }
+    }
+
+    package func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Bool)
+        throws(HistoryError)
+    {
+        try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end) {
+                guard body(try segment.change(number)) else { return false }
+            }
+            return true
+        }
+    }
+
+    /// Returns a page of the changes from `cursor` up to `end`. It is the last one if `next.after` is `end`.
+    ///
+    /// - Parameter shouldPause: Called after each segment; true ends the page there, even if it is empty.
+    package func changes(
+        of keys: KeySelection, from cursor: ChangeCursor, upTo end: UInt64, limit: PageLimit, shouldPause: () -> Bool = { false }
+    ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
+        var (changes, bytes, next, isLast) = ([KeyChange](), 0, cursor, true)
+        try visitSegments(changing: keys.space, after: cursor.after, upTo: end) { (segment, start, end) throws(StorageError) in
+            isLast = false
+            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(next.skip) {
+                let change = try segment.change(number)
+                if change.index > next.after + 1 { next = ChangeCursor(after: change.index - 1) }
+                guard changes.isEmpty || changes.count < limit.items && bytes < limit.bytes else { return false }
+                changes.append(change)
+                (bytes, next.skip) = (bytes + change.bytes, next.skip + 1)
+            }
+            next = ChangeCursor(after: end)
+            isLast = !shouldPause()
+            return isLast
+        }
+        return (changes, isLast ? ChangeCursor(after: end) : next)
+    }
+
+    package func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)
+        -> DifferencePage
+    {
+        var page = DifferencePage()
+        try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            var remaining = keys
+            if let next = page.next { remaining.range.end = .before(next) }
+            let count = limit.items == .max ? .max : limit.items + 1
+            let changed = try segment.changedKeys(of: remaining, where: isVisible, after: start, upTo: end, count: count)
+            if !changed.isEmpty { page = try RecordedHistory.merge(page, changed, of: segment, limit) }
+            return true
+        }
+        return page
+    }
+
+    /// Adds the changes of a later segment, and ends the page earlier if it becomes too large.
+    private static func merge(
+        _ page: DifferencePage, _ changed: [(key: [UInt8], first: Int64, last: Int64)], of segment: Segment, _ limit: PageLimit
+    ) throws(StorageError) -> DifferencePage {
+        var (earlier, later) = (page.differences[...], changed[...])
+        var (merged, bytes) = (DifferencePage(next: page.next), 0)
+        while let key = [earlier.first?.key, later.first?.key].compactMap({ $0 }).min(by: { $0.compareBytes(to: $1) < 0 }) {
+            guard merged.differences.isEmpty || merged.differences.count < limit.items && bytes < limit.bytes else {
+                merged.next = key
+                break
+            }
+            var difference = earlier.first?.key == key ? earlier.removeFirst() : nil
+            if let change = later.first, change.key == key {
+                later.removeFirst()
+                let last = try segment.change(change.last)
+                if difference == nil {
+                    let first = change.first == change.last ? last : try segment.change(change.first)
+                    difference = KeyDifference(before: first.before, last: last)
+                }
+                difference?.last = last
+            }
+            guard let difference else { continue }
+            merged.differences.append(difference)
+            bytes += difference.bytes
+        }
+        return merged
+    }
+}

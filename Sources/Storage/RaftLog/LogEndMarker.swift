@@ -1,0 +1,104 @@
+import Codec
+import Glibc
+import Raft
+import SQLite
+import StorageFiles
+
+/// A lower bound of the durable log, kept outside SQLite in `log.db.end`.
+///
+/// Without its WAL, `log.db` is a valid but older log. The files alone do not show whether the WAL was deleted, which loses
+/// acknowledged writes, or checkpointed and removed by a `sqlite3` shell, which loses nothing. A comparison with this marker
+/// does.
+///
+/// The marker is overwritten after each commit without an fsync, so it is exact after a process crash and may lag after a power
+/// loss. It is never ahead of the log: before a transaction shortens the log, it is lowered and synced.
+///
+/// Format: term, vote, last index, and a CRC32C of the member id and these three; 64 bits each, little-endian.
+package struct LogEndMarker {
+    var term: Term
+    var vote: MemberID
+    var last: Index
+
+    private func words(_ member: MemberID) -> [UInt64] {
+        var checksum = CRC32C()
+        for word in [member.value, term.value, vote.value, last.value] { checksum.update(word) }
+        return [term.value, vote.value, last.value, UInt64(checksum.value)]
+    }
+
+    /// Throws if the log lacks something that the marker records. A torn marker, or another member's, is ignored.
+    package static func require(_ stored: [UInt8], isReachedBy log: LogContents) throws(StorageError) {
+        guard stored.count == LogFiles.endMarkerBytes else { return try requireWALOrMarker(of: log.connection.path) }
+        let words = (0..<4).map { number in
+            stored.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: number * 8, as: UInt64.self)) }
+        }
+        let marker = LogEndMarker(term: Term(words[0]), vote: MemberID(words[1]), last: Index(words[2]))
+        guard marker.words(log.identity.member) == words else { return }
+        let (state, last) = (log.hardState, try log.last())
+        let lacksVote = state.term == marker.term && state.vote == MemberID.none && marker.vote != MemberID.none
+        guard last < marker.last || state.term < marker.term || lacksVote else { return }
+        let file = log.connection.path
+        let loss = "the log had reached entry \(marker.last) in term \(marker.term), and ends at \(last) in term \(state.term)"
+        let advice = "Put the file back, restore a backup, or remove this member from its cluster and add it again"
+        throw .corrupted(
+            file: file + "-wal", location: "its end",
+            reason: "it was removed or truncated, and acknowledged writes or a vote are lost: \(loss). \(advice). "
+                + "For a cluster of one member, \(StorageError.corruptLogRemedy)")
+    }
+
+    /// Rejects a copy of only the `*.db` files, since nothing tells whether it is complete.
+    private static func requireWALOrMarker(of log: String) throws(StorageError) {
+        if FileOperations.exists(LogFiles.endMarkerPath(of: log)) || FileOperations.size(log + "-wal") ?? 0 > 0 { return }
+        throw .corrupted(
+            file: log + "-wal", location: "its end",
+            reason:
+                "it is missing, and so is \(LogFiles.endMarkerPath(of: log)), so acknowledged writes may be lost. Put both back. "
+                + "If the member was stopped cleanly, nothing is lost. To confirm that, run: touch \(LogFiles.endMarkerPath(of: log))"
+        )
+    }
+
+    /// The open marker file of a running member. Confined to the thread that writes the log.
+    final class Writer {
+        private let path: String
+        private let member: MemberID
+        private var descriptor: Int32 = -1
+
+        init(of log: String, member: MemberID) {
+            path = LogFiles.endMarkerPath(of: log)
+            self.member = member
+        }
+
+        deinit { if descriptor >= 0 { close(descriptor) } }
+
+        /// Records a commit. On a full disk the previous marker stays, which is still a lower bound.
+        func advance(to marker: LogEndMarker) throws(StorageError) {
+            do { try write(marker) } catch .diskFull {} catch { throw error }
+        }
+
+        /// Durably lowers the marker, before entries are removed from the end of the log.
+        func lower(to marker: LogEndMarker) throws(StorageError) {
+            try write(marker)
+            try FileOperations.synchronize(path)
+        }
+
+        private func write(_ marker: LogEndMarker) throws(StorageError) {
+            let bytes = marker.words(member).map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
+            if let files = FileSystem.simulated {
+                let code = files.overwrite(path, bytes)
+                if code != 0 { throw FileOperations.makeError("cannot write \(path)", code) }
+                return
+            }
+            // An operator's `touch` may have left a file of another user.
+            if descriptor < 0, FileOperations.size(path) == 0 { unlink(path) }
+            if descriptor < 0 { descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600) }
+            let count = descriptor < 0 ? -1 : pwrite(descriptor, bytes, bytes.count, 0)
+            let code = count < 0 ? errno : ENOSPC
+            guard count == bytes.count else { throw FileOperations.makeError("cannot write \(path)", code) }
+        }
+    }
+}
+
+extension DataDirectory {
+    /// The stored marker, for a tool that is about to open the log; empty while a server runs, which may shorten the log at any
+    /// time.
+    package var logEndMarker: [UInt8] { lockHolder == .unlocked ? LogFiles.readEndMarker(of: log) : [] }
+}

@@ -1,0 +1,109 @@
+import Codec
+import Raft
+import SQLite
+import StorageFiles
+
+/// Reads `log.db` for replication, concurrently with the log thread that appends, compacts and truncates. Each call reads one
+/// snapshot, and returns nil for an entry that is already compacted or not yet written. Confined to one thread.
+package final class LogReader {
+    private let connection: Connection
+    private let selectCompactionPoint: Statement
+    private let selectLink: Statement
+    private let selectEntries: Statement
+
+    package init(_ path: String) throws(StorageError) {
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
+        do { try Migrator.requireKnown(connection, Schema.log) } catch { throw StorageError(error) }
+        self.connection = connection
+        (selectCompactionPoint, selectLink, selectEntries) = try mapErrors { () throws(SQLiteError) in
+            (
+                try connection.prepare(RowChecksum.compactionPointSQL),
+                try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
+                try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
+            )
+        }
+    }
+
+    package func close() { connection.close() }
+
+    /// Up to `count` entries from `first`, with their checksum chain verified. Only the first entry may exceed `bytes`. Nil if
+    /// `first` is not in the log.
+    package func entries(from first: Index, count: Int, bytes: Int) throws(StorageError) -> [LogEntry]? {
+        var entries: [LogEntry] = []
+        var remainingBytes = bytes
+        try visit(from: first) { (entry: LogEntry) in
+            remainingBytes -= entry.payload.size
+            guard entries.isEmpty || remainingBytes >= 0 else { return false }
+            entries.append(entry)
+            return entries.count < count
+        }
+        return entries.isEmpty ? nil : entries
+    }
+
+    /// The payloads of as many leading `headers` as fit in `bytes`, and at least one. Nil if the log does not hold exactly those
+    /// entries.
+    package func payloads(of headers: ArraySlice<EntryHeader>, bytes: Int) throws(StorageError) -> [EntryPayload]? {
+        guard let first = headers.first?.position.index,
+            let entries = try entries(from: first, count: headers.count, bytes: bytes)
+        else { return nil }
+        for (header, entry) in zip(headers, entries) where header.position != entry.position { return nil }
+        return entries.map(\.payload)
+    }
+
+    /// The position and chain checksum of an entry or of the compaction point.
+    package func link(at index: Index) throws(StorageError) -> ChainLink? {
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        defer { connection.rollBack() }
+        return try storedLink(index)
+    }
+
+    private func visit(from first: Index, _ body: (LogEntry) -> Bool) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        defer { connection.rollBack() }
+        guard first > 0, var link = try storedLink(first.previous) else { return }
+        do throws(SQLiteError) {
+            try selectEntries.bind(1, Int64(clamping: first.value))
+            defer { selectEntries.reset() }
+            while try selectEntries.step() {
+                let expected = link.position.index.next
+                guard let entry = LogContents.entry(selectEntries), entry.index == expected, entry.term >= link.position.term,
+                    selectEntries.integer(13) == Int64(entry.checksum(after: link.checksum))
+                else {
+                    throw SQLiteError(
+                        extendedCode: 11, message: "the entry is missing, or it or its predecessor was modified",
+                        file: connection.path, sql: "table log, index \(expected)")
+                }
+                link = ChainLink(position: entry.position, checksum: UInt32(truncatingIfNeeded: selectEntries.integer(13)))
+                if !body(entry) { return }
+            }
+        } catch { throw StorageError(error) }
+    }
+
+    private func storedLink(_ index: Index) throws(StorageError) -> ChainLink? {
+        if index == 0 { return try compactionPoint() == nil ? .origin : nil }
+        let entryLink = try mapErrors { () throws(SQLiteError) -> ChainLink? in
+            try selectLink.bind(1, Int64(clamping: index.value))
+            return try selectLink.firstLink()
+        }
+        if let entryLink { return entryLink }
+        guard let link = try compactionPoint(), link.position.index == index else { return nil }
+        return link
+    }
+
+    /// The verified compaction point, or nil if the log was never compacted.
+    private func compactionPoint() throws(StorageError) -> ChainLink? {
+        defer { selectCompactionPoint.reset() }
+        guard try mapErrors({ () throws(SQLiteError) in try selectCompactionPoint.step() }) else { return nil }
+        return try RowChecksum.compactionPoint(selectCompactionPoint, file: connection.path)
+    }
+}
+
+extension Statement {
+    /// The index, term and checksum of the first row.
+    fileprivate func firstLink() throws(SQLiteError) -> ChainLink? {
+        defer { reset() }
+        guard try step(), integer(0) >= 0, integer(1) >= 0, let checksum = UInt32(exactly: integer(2)) else { return nil }
+        return ChainLink(
+            position: LogPosition(index: Index(UInt64(integer(0))), term: Term(UInt64(integer(1)))), checksum: checksum)
+    }
+}

@@ -1,0 +1,437 @@
+import Codec
+import Migrations
+import Raft
+import SQLite
+import StorageFiles
+
+/// An entry's position and the value of the checksum chain at that entry.
+package struct ChainLink: Equatable, Sendable {
+    package var position: LogPosition
+    package var checksum: UInt32
+
+    package init(position: LogPosition, checksum: UInt32) {
+        self.position = position
+        self.checksum = checksum
+    }
+
+    package static let origin = ChainLink(position: .origin, checksum: 0)
+}
+
+/// The Raft log and hard state in `log.db`. Every write is durable when it returns.
+///
+/// Confined to the thread that owns it. A full disk leaves the log as it was before the call. After any other error the owner
+/// must stop, because the contents of the disk are unknown after a failed fsync.
+package final class LogStore {
+    package let connection: Connection
+    let frames: FrameCounter
+    private var backlog = CheckpointBacklog()
+    /// The value of `PRAGMA journal_size_limit`; nil until it is first set.
+    private var walSizeLimit: Int?
+    /// Nil until `startMarkingEnd`: only a running member keeps a marker.
+    private var endMarker: LogEndMarker.Writer?
+    private var prefetcher: CheckpointPrefetcher?
+    /// Set by the owner as the free space changes.
+    package var budget = SpaceBudget.unlimited
+    /// Free space that new entries must leave, because the state database needs it before the log can be compacted. Set by the
+    /// owner.
+    package var bytesReservedForState = 0
+    package let identity: Identity
+    package internal(set) var hardState: HardState
+    /// The link just before the first retained entry.
+    package internal(set) var compactionPoint: ChainLink
+    package internal(set) var tail: ChainLink
+    /// The highest known commit index. Entries up to it are never truncated.
+    package private(set) var committed: Index
+
+    /// The frames of an unfinished, unacknowledged transaction that were at the end of the WAL when it was opened.
+    package let framesDropped: Int
+    private let insert: RowInserter
+    private let saveHardState: Statement
+    let deletePrefix: Statement
+    let deleteTail: Statement
+    let selectLink: Statement
+
+    /// The number of final rows whose checksum chain is verified at every start.
+    package static let quickCheckRows: UInt64 = 512
+    /// The size of the WAL at which a checkpoint is due. Commits wait for a checkpoint, so it must be small.
+    package static let checkpointBytes = Failpoint.limit(
+        "ETCLITE_LOG_CHECKPOINT_BYTES", otherwise: 2 << 20)
+    /// `VACUUM` rebuilds the log in memory and delays commits meanwhile, so a larger log keeps its free pages.
+    package static let maxVacuumBytes = 16 << 20
+    private let checkpointBytes: Int
+    /// The size of a WAL frame.
+    private let frameBytes: Int
+
+    /// Whether the file exists and belongs to a member. A crash during creation leaves a file without an identity.
+    package static func hasIdentity(_ path: String) throws(StorageError) -> Bool {
+        guard FileOperations.exists(path) else { return false }
+        func hasIdentityRow(_ profile: ConnectionProfile) throws(SQLiteError) -> Bool {
+            let connection = try Connection(path, as: profile)
+            defer { connection.close() }
+            guard try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'identity'") ?? 0 > 0
+            else {
+                return false
+            }
+            return try connection.integer("SELECT count(*) FROM identity") ?? 0 > 0
+        }
+        // The database file alone usually suffices, which avoids reading a long WAL.
+        if (try? hasIdentityRow(.immutable)) == true { return true }
+        _ = try LogFiles.frames(inWALOf: path)
+        return try mapErrors { () throws(SQLiteError) in try hasIdentityRow(.reader) }
+    }
+
+    /// Creates a log whose first entry follows `start`.
+    ///
+    /// - Parameter entries: Consecutive entries after `start`, written atomically with the identity.
+    package static func create(
+        _ path: String, identity: Identity, hardState: HardState = HardState(), start: ChainLink = .origin,
+        entries: [LogEntry] = []
+    ) throws(StorageError) {
+        try FileOperations.remove(LogFiles.endMarkerPath(of: path))
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
+        try migrate(connection)
+        try mapErrors { () throws(SQLiteError) in
+            try connection.transaction { () throws(SQLiteError) in
+                let row = try connection.prepare("INSERT INTO identity VALUES (1, ?, ?, datetime('now'), ?, ?)")
+                try row.bind(1, text: identity.member.description)
+                try row.bind(2, text: identity.cluster.description)
+                try row.bind(3, text: identity.origin)
+                try row.bind(4, Int64(identity.checksum))
+                try row.run()
+                let state = try connection.prepare("INSERT INTO hard_state VALUES (1, ?, ?, ?, ?)")
+                try bind(hardState, to: state)
+                try state.run()
+                if start != .origin { try recordCompactionPoint(start, connection) }
+                let insert = try RowInserter(connection, into: "log", columns: 14)
+                insert.expect(entries.count)
+                var checksum = start.checksum
+                for entry in entries {
+                    checksum = entry.checksum(after: checksum)
+                    try LogStore.insert(entry, checksum, insert)
+                }
+            }
+            try preallocateWAL(connection)
+        }
+        connection.close()
+    }
+
+    /// Grows the WAL to its working size once, because overwriting it is a third cheaper than extending it.
+    private static func preallocateWAL(_ connection: Connection) throws(SQLiteError) {
+        let pageBytes = try connection.pageBytes()
+        let bytes = min(LogCheckpointPolicy.preallocatedBytes, SpaceBudget(diskOf: connection.path).walBytes)
+        let frames = FileSystem.simulated?.logFrames ?? bytes / pageBytes
+        try connection.transaction { () throws(SQLiteError) in
+            try connection.execute("CREATE TABLE growth(filler BLOB)")
+            try connection.execute("INSERT INTO growth VALUES (zeroblob(\((frames - 64) * pageBytes)))")
+        }
+        // Without the VACUUM, the checkpoint would copy the filler's pages into the database file.
+        try connection.execute("DROP TABLE growth; VACUUM")
+        try connection.checkpoint(.restart)
+        try restartWAL(connection)
+    }
+
+    /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
+    /// commit must touch a page, or SQLite writes nothing.
+    static func restartWAL(_ connection: Connection) throws(SQLiteError) {
+        try connection.execute("PRAGMA user_version = \(try connection.integer("PRAGMA user_version") ?? 0)")
+    }
+
+    /// Opens the log and checks the schema, the identity, the hard state and the end of the checksum chain.
+    package init(_ path: String, checkpointBytes: Int = LogStore.checkpointBytes) throws(StorageError) {
+        self.checkpointBytes = checkpointBytes
+        let walFrames = try LogFiles.frames(inWALOf: path)
+        framesDropped = walFrames.dropped
+        try WALFile.syncLastCommit(path + "-wal", frames: walFrames.committed)
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
+        try LogStore.migrate(connection)
+        // Check before reading any table: a malicious view substituted for it would run.
+        try Schema.require(connection, Schema.log)
+        let contents = try LogContents(connection)
+        self.connection = connection
+        identity = contents.identity
+        hardState = contents.hardState
+        committed = contents.hardState.commit
+        compactionPoint = contents.compactionPoint
+        tail = try contents.verifiedTail(rows: LogStore.quickCheckRows)
+        try contents.requireHardState(consistentWith: tail)
+        let statements = try mapErrors { () throws(SQLiteError) in
+            (
+                try RowInserter(connection, into: "log", columns: 14),
+                try connection.prepare("UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1"),
+                try connection.prepare("DELETE FROM log WHERE \"index\" <= ?"),
+                try connection.prepare("DELETE FROM log WHERE \"index\" >= ?"),
+                try connection.prepare("SELECT term, checksum FROM log WHERE \"index\" = ?")
+            )
+        }
+        (insert, saveHardState, deletePrefix, deleteTail, selectLink) = statements
+        frames = connection.countFrames()
+        frameBytes = try mapErrors { () throws(SQLiteError) in try connection.pageBytes() } + 24
+        guard tail.position.index >= compactionPoint.position.index else {
+            throw .corrupted(
+                file: path, location: "table log",
+                reason: "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)")
+        }
+        // Detect a truncated file: it lacks more pages than the WAL can hold.
+        let pages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA page_count") ?? 0 }
+        let pageBytes = frameBytes - 24
+        guard Int(pages) * pageBytes <= (FileOperations.size(path) ?? 0) + walFrames.committed * pageBytes + 65536 else {
+            throw .corrupted(file: path, location: "the file", reason: "it was truncated; \(StorageError.corruptLogRemedy)")
+        }
+        // Leftovers of an unfinished write must not follow new frames, so restart the WAL in that case. Otherwise the checkpoint
+        // waits until it is due, because running it now would double the start-up time.
+        guard framesDropped > 0, FileOperations.hasSpaceToCheckpoint(at: path) else { return }
+        do {
+            try mapErrors { () throws(SQLiteError) in _ = try connection.checkpoint(.restart, timeoutMilliseconds: 200) }
+        } catch .diskFull {} catch { throw error }
+    }
+
+    /// Verifies that the log has everything that its end marker records, and keeps the marker up to date from here on.
+    package func startMarkingEnd() throws(StorageError) {
+        try LogEndMarker.require(LogFiles.readEndMarker(of: connection.path), isReachedBy: LogContents(connection))
+        endMarker = LogEndMarker.Writer(of: connection.path, member: identity.member)
+        try advanceEndMarker()
+    }
+
+    /// Makes `checkpointIfDue` prefetch for the next checkpoint. The owner must then close the log before it opens it again.
+    package func startPrefetching() {
+        if prefetcher == nil { prefetcher = CheckpointPrefetcher(connection.path, pageBytes: frameBytes - 24) }
+    }
+
+    /// Must follow each commit that changes the tail, the term or the vote.
+    func advanceEndMarker() throws(StorageError) {
+        try endMarker?.advance(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: tail.position.index))
+    }
+
+    /// Must precede each transaction after which the log may end at `last`.
+    func lowerEndMarker(to last: Index) throws(StorageError) {
+        guard last < tail.position.index else { return }
+        try endMarker?.lower(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: last))
+    }
+
+    /// Checkpoints and closes the log. The WAL keeps its file size. On a full disk, the data stays in the WAL.
+    package func close() throws(StorageError) {
+        do {
+            if try checkpoint(.restart, timeoutMilliseconds: 200) {
+                try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+            }
+        } catch .diskFull {} catch { throw error }
+        closeWithoutWriting()
+    }
+
+    /// Closes the log without writing to it, because its files were removed or replaced.
+    package func closeWithoutWriting() {
+        connection.close()
+        prefetcher = nil
+    }
+
+    /// Saves the hard state, truncates the log and appends `entries`, in one transaction. The entries must directly follow the
+    /// remaining log.
+    package func write(
+        _ newHardState: HardState?, truncateFrom: Index? = nil, _ entries: [LogEntry]
+    ) throws(StorageError) {
+        try write([LogChange(hardState: newHardState, truncateFrom: truncateFrom, entries: entries)])
+    }
+
+    /// Applies several changes in order, with one transaction and one fsync.
+    package func write(_ changes: [LogChange]) throws(StorageError) {
+        var link = tail
+        let newHardState = changes.last { $0.hardState != nil }?.hardState
+        for change in changes { if let first = change.truncateFrom { try requireUncommitted(first) } }
+        let entryBytes = changes.reduce(0) { $0 + $1.entries.bytes }
+        try requireSpace(forEntryBytes: entryBytes)
+        if let first = changes.compactMap(\.truncateFrom).min() { try lowerEndMarker(to: first.previous) }
+        Failpoint.hit("log.append.begin")
+        do {
+            try connection.transaction { () throws(SQLiteError) in
+                if let newHardState { try save(newHardState) }
+                insert.expect(0)
+                for (offset, change) in changes.enumerated() {
+                    if let first = change.truncateFrom, first <= link.position.index { link = try truncate(from: first) }
+                    // Announce the rows up to the next truncation.
+                    if offset == 0 || change.truncateFrom != nil {
+                        let remaining = changes[offset...]
+                        let end = remaining.dropFirst().firstIndex { $0.truncateFrom != nil } ?? remaining.endIndex
+                        insert.expect(remaining[..<end].reduce(0) { $0 + $1.entries.count })
+                    }
+                    for entry in change.entries {
+                        precondition(entry.index == link.position.index.next, "log: entries must be consecutive")
+                        link = ChainLink(position: entry.position, checksum: entry.checksum(after: link.checksum))
+                        try LogStore.insert(entry, link.checksum, insert)
+                    }
+                }
+                precondition(insert.isDone, "log: all entries must be written")
+                Failpoint.hit("log.append.before-commit")
+            }
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        Failpoint.hit("log.append.after-commit")
+        tail = link
+        if let newHardState {
+            hardState = newHardState
+            advanceCommitIndex(newHardState.commit)
+        }
+        try advanceEndMarker()
+    }
+
+    /// Raises the known commit index, which the owner learns before it is persisted.
+    package func advanceCommitIndex(_ index: Index) { committed = max(committed, index) }
+
+    func save(_ state: HardState) throws(SQLiteError) {
+        try LogStore.bind(state, to: saveHardState)
+        try saveHardState.run()
+    }
+
+    private static func bind(_ state: HardState, to statement: Statement) throws(SQLiteError) {
+        try statement.bind(1, Int64(bitPattern: state.term.value))
+        try statement.bind(2, text: state.vote == .none ? "" : state.vote.description)
+        try statement.bind(3, Int64(bitPattern: state.commit.value))
+        try statement.bind(4, Int64(RowChecksum.of(state)))
+    }
+
+    private static func insert(_ entry: LogEntry, _ checksum: UInt32, _ inserter: RowInserter) throws(SQLiteError) {
+        let payload = entry.payload
+        let (row, before) = inserter.next()
+        try row.bind(before + 1, Int64(bitPattern: entry.index.value))
+        try row.bind(before + 2, Int64(bitPattern: entry.term.value))
+        try row.bind(before + 3, Int64(payload.kind))
+        try row.bind(before + 4, Int64(payload.version))
+        try row.bind(before + 5, Int64(payload.operation))
+        try row.bind(before + 6, text: payload.path)
+        try row.bind(before + 7, text: payload.value)
+        try row.bind(before + 8, blob: payload.options)
+        try row.bind(before + 9, payload.time)
+        try row.bind(before + 10, text: payload.client)
+        try row.bind(before + 11, Int64(bitPattern: payload.request))
+        try row.bind(before + 12, Int64(bitPattern: payload.proposer.member.value))
+        try row.bind(before + 13, Int64(bitPattern: payload.proposer.run))
+        try row.bind(before + 14, Int64(checksum))
+        try inserter.insert()
+    }
+
+    /// Runs a passive checkpoint if one is due. The owner calls this while no commit is waiting. If a reader blocks the
+    /// checkpoint, the WAL keeps growing, and the owner must bound that.
+    package func checkpointIfDue(early: Bool = false) throws(StorageError) {
+        try limitWALFile()
+        let walEnd = connection.walEnd?.position
+        if let walEnd { prefetcher?.advance(to: walEnd, of: connection) }
+        guard backlog.isDue(frames.frames, wal: walEnd, every: checkpointFrames) || early && frames.frames < checkpointFrames
+        else { return }
+        Failpoint.hit("log.checkpoint.begin")
+        try checkpoint(.passive)
+        Failpoint.hit("log.checkpoint.end")
+    }
+
+    private var checkpointFrames: Int {
+        let limit = FileSystem.simulated.map { $0.logFrames / 4 * 3 * frameBytes } ?? checkpointBytes
+        return max(1, LogCheckpointPolicy.dueBytes(limit: limit, budget: budget) / frameBytes)
+    }
+
+    /// Returns true if the whole WAL is in the database file. A checkpoint that cannot fit is not attempted: it would use up the
+    /// space that compacting the log needs.
+    @discardableResult
+    func checkpoint(_ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
+        if let free = FileOperations.freeBytes(connection.path), try free < connection.checkpointGrowthBytes() { return false }
+        let result = try mapErrors { () throws(SQLiteError) in
+            try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)
+        }
+        backlog.recordAttempt(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
+        return result.isComplete
+    }
+
+    /// Checkpoints without restarting the WAL. This works through the open descriptors, so it saves the commits of a WAL that was
+    /// removed, and does no harm if the database file was replaced instead.
+    package func rescueWAL() throws(StorageError) {
+        do { try checkpoint(.passive) } catch { guard error.writeStall != nil else { throw error } }
+    }
+
+    /// True if `reclaimSpace` would shrink a file.
+    package func hasSpaceToReclaim(maxFreePageBytes: Int) throws(StorageError) -> Bool {
+        if isWALFileTooLong { return true }
+        return try shouldVacuum(maxFreePageBytes)
+    }
+
+    /// Checkpoints the WAL, truncates it to its limit, and returns free pages to the file system. A step that a reader or a full
+    /// disk prevents is skipped.
+    ///
+    /// - Parameter maxFreePageBytes: Free pages up to this size are kept for new entries.
+    package func reclaimSpace(maxFreePageBytes: Int) throws(StorageError) {
+        try limitWALFile()
+        do throws(StorageError) {
+            var isCheckpointed = try checkpoint(.restart, timeoutMilliseconds: 50)
+            // Also after a checkpoint that did not fit: pages beyond the new end of the file are not copied.
+            if blockedWALBytes == 0, try shouldVacuum(maxFreePageBytes) {
+                try mapErrors { () throws(SQLiteError) in try connection.execute("VACUUM") }
+                isCheckpointed = try checkpoint(.restart, timeoutMilliseconds: 50)
+            }
+            // SQLite applies `journal_size_limit` at the first commit after a restart of the WAL.
+            if isCheckpointed, isWALFileTooLong {
+                try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+            }
+        } catch {
+            guard error.writeStall != nil else { throw error }
+        }
+    }
+
+    private var isWALFileTooLong: Bool {
+        (FileOperations.size(connection.path + "-wal") ?? 0) > LogCheckpointPolicy.maxWALFileBytes(budget)
+    }
+
+    private func shouldVacuum(_ maxFreePageBytes: Int) throws(StorageError) -> Bool {
+        let pages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") ?? 0 }
+        let (free, used) = (Int(pages) * frameBytes, try bytesUsed())
+        guard free > max(maxFreePageBytes, used), used <= LogStore.maxVacuumBytes else { return false }
+        // The rebuilt log goes through the WAL.
+        guard let freeOnDisk = FileOperations.freeBytes(connection.path) else { return true }
+        return used < freeOnDisk + (FileOperations.size(connection.path + "-wal") ?? 0) / 2
+    }
+
+    private func limitWALFile() throws(StorageError) {
+        let limit = LogCheckpointPolicy.maxWALFileBytes(budget)
+        guard limit != walSizeLimit else { return }
+        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(limit)") }
+        walSizeLimit = limit
+    }
+
+    /// Rejects entries that would take the space needed for a pending checkpoint of either database. Without that checkpoint no
+    /// space could be reclaimed again, even after the reader that delays it has ended. Votes are never rejected here.
+    private func requireSpace(forEntryBytes bytes: Int) throws(StorageError) {
+        guard bytes > 0, blockedWALBytes > 0 || bytesReservedForState > 0 else { return }
+        guard let free = FileOperations.freeBytes(connection.path) else { return }
+        let growth = try connection.checkpointGrowthBytes()
+        guard blockedWALBytes > 0 || growth > 0 else { return }
+        guard free < growth + 2 * bytes + bytesReservedForState + SpaceBudget.headroomBytes else { return }
+        throw .diskFull("\(connection.path): the remaining space is needed for a pending checkpoint")
+    }
+
+    /// The size of the WAL while readers block its checkpoints; otherwise 0.
+    package var blockedWALBytes: Int { backlog.blockedBytes(frames.frames, frameBytes: frameBytes) }
+
+    /// Reads entries to apply, and verifies their checksum chain.
+    package func entries(after index: Index, limit: Int, bytes: Int = .max) throws(StorageError) -> [LogEntry] {
+        try LogContents(connection).entries(after: index, limit: limit, bytes: bytes)
+    }
+
+    /// The approximate size of the entries in the file.
+    package func bytesUsed() throws(StorageError) -> Int {
+        try mapErrors { () throws(SQLiteError) in
+            let pages = try connection.integer("PRAGMA page_count") ?? 0
+            let free = try connection.integer("PRAGMA freelist_count") ?? 0
+            return Int(max(0, pages - free)) * (try connection.pageBytes())
+        }
+    }
+
+    static func recordCompactionPoint(_ link: ChainLink, _ connection: Connection) throws(SQLiteError) {
+        let row = try connection.prepare("INSERT OR REPLACE INTO snapshots VALUES (?, ?, ?, datetime('now'), ?)")
+        try row.bind(1, Int64(bitPattern: link.position.index.value))
+        try row.bind(2, Int64(bitPattern: link.position.term.value))
+        try row.bind(3, Int64(link.checksum))
+        try row.bind(4, Int64(RowChecksum.of(link)))
+        try row.run()
+    }
+
+    private static func migrate(_ connection: Connection) throws(StorageError) {
+        do { _ = try Migrator.migrate(connection, Schema.log) } catch { throw StorageError(error) }
+    }
+}

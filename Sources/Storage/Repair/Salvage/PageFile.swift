@@ -1,0 +1,94 @@
+import Glibc
+import SQLite
+import StorageFiles
+
+/// The pages of a state database and its WAL, read without SQLite, which ends a scan at the first bad page. Only pages with a
+/// valid checksum are returned. The format is described in sqlite.org/fileformat2.html.
+final class PageFile {
+    /// SQLite's default, which every state database has.
+    static let pageBytes = 4096
+    /// A page without its checksum.
+    static let usableBytes = pageBytes - 8
+
+    private(set) var pageCount: UInt32
+    /// The pages that were needed and could not be read.
+    private(set) var damaged: Set<UInt32> = []
+    private let database: Int32
+    private let wal: Int32
+    private let walOffsets: [UInt32: Int]
+    /// False if the file may have been truncated.
+    private var isPageCountExact: Bool
+    private var hasPointerMap = false
+
+    /// A missing file has no pages.
+    init(_ path: String) throws(StorageError) {
+        for file in [path, path + "-wal"] where FileOperations.kind(file) != nil {
+            try FileOperations.requireFile(file, followLinks: true)
+            guard access(file, R_OK) == 0 else { throw FileOperations.makeError("cannot read \(file)", errno) }
+        }
+        let committed = WALFile.committedPages(path + "-wal", pageBytes: PageFile.pageBytes)
+        walOffsets = committed?.offsets ?? [:]
+        pageCount = committed?.count ?? UInt32(clamping: max(1, (FileOperations.size(path) ?? 0) / PageFile.pageBytes))
+        isPageCountExact = committed != nil
+        (database, wal) = (open(path, O_RDONLY | O_CLOEXEC), open(path + "-wal", O_RDONLY | O_CLOEXEC))
+        let header = page(1)
+        if committed == nil, let header { (pageCount, isPageCountExact) = (header.bigEndian(at: 28, count: 4), true) }
+        // Bounds the search of the pointer map if the stated size is false.
+        let available = UInt32(clamping: (FileOperations.size(path) ?? 0) / PageFile.pageBytes + walOffsets.count + 1)
+        if pageCount > available {
+            (pageCount, isPageCountExact) = (max(available, min(pageCount, walOffsets.keys.max() ?? 0)), false)
+        }
+        hasPointerMap = header.map { $0.bigEndian(at: 52, count: 4) != 0 } ?? (page(2)?.first == PointerType.root)
+    }
+
+    deinit { for descriptor in [database, wal] where descriptor >= 0 { close(descriptor) } }
+
+    /// Nil if the page is missing, unreadable or has a wrong checksum.
+    func page(_ number: UInt32) -> [UInt8]? {
+        var page = [UInt8](repeating: 0, count: PageFile.pageBytes)
+        if number > 0, number <= pageCount {
+            if let offset = walOffsets[number] {
+                // The checksum of the frame has been verified. The WAL of a file that is not sealed has no page checksums.
+                if pread(wal, &page, page.count, off_t(offset)) == PageFile.pageBytes { return page }
+            } else if pread(database, &page, page.count, off_t(number - 1) * off_t(PageFile.pageBytes)) == PageFile.pageBytes,
+                PageChecksum.isValid(page, number: number)
+            {
+                return page
+            }
+        }
+        damaged.insert(number)
+        return nil
+    }
+
+    /// The children of a B-tree page according to the pointer map (section 1.8 of the format), in no particular order.
+    ///
+    /// Searching the file for leaves instead would be wrong: a free page keeps its old rows and its valid checksum.
+    func children(of parent: UInt32) -> (pages: [UInt32], isComplete: Bool) {
+        (pointerMap.children[parent] ?? [], pointerMap.isComplete)
+    }
+
+    private enum PointerType {
+        static let root: UInt8 = 1
+        static let child: UInt8 = 5
+    }
+
+    private lazy var pointerMap: (children: [UInt32: [UInt32]], isComplete: Bool) = {
+        guard hasPointerMap else { return ([:], false) }
+        let (entries, lockPage) = (PageFile.usableBytes / 5, (1 << 30) / PageFile.pageBytes + 1)
+        var (children, isComplete) = ([UInt32: [UInt32]](), isPageCountExact)
+        for start in stride(from: 2, to: Int(pageCount), by: entries + 1) {
+            let number = start == lockPage ? start + 1 : start
+            guard let map = page(UInt32(number)) else {
+                isComplete = false
+                continue
+            }
+            for child in stride(from: number + 1, through: min(start + entries, Int(pageCount)), by: 1) {
+                let offset = 5 * (child - number - 1)
+                if map[offset] == PointerType.child {
+                    children[map.bigEndian(at: offset + 1, count: 4), default: []].append(UInt32(child))
+                }
+            }
+        }
+        return (children, isComplete)
+    }()
+}

@@ -1,0 +1,166 @@
+import SQLite
+import StorageFiles
+
+/// The readable rows of a damaged state database, copied into a scratch database with the same tables.
+final class ReadableTables {
+    /// A place where rows may be missing, between two readable rows. Nil stands for an end of the table.
+    struct Gap {
+        let after: [StoredValue]?
+        var before: [StoredValue]?
+    }
+
+    /// Has an open transaction that is never committed.
+    let connection: Connection
+    /// The row of the table `backup`, if the file is a backup.
+    private(set) var manifest: [StoredValue]?
+    private(set) var damagedPages: [UInt32] = []
+    /// Whether any table has a readable row.
+    private(set) var hasRows = false
+    private var gapsByTable: [String: [Gap]] = [:]
+
+    /// - Parameter scratch: The file to create.
+    init(of path: String, scratch: String, progress: ProgressReport?) throws(StorageError) {
+        let file = try PageFile(path)
+        let walker = BTreeWalker(file)
+        connection = try ReadableTables.makeDatabase(scratch)
+        let (roots, isSchemaComplete) = try ReadableTables.rootPages(walker)
+        guard !isSchemaComplete || roots["schema_migrations"] != nil else {
+            throw .rejected("\(path) is not an etclite state database or backup; name a data directory or a backup")
+        }
+        if let root = roots["schema_migrations"] { try ReadableTables.requireKnownSchema(walker, root, path) }
+        if let root = roots["backup"] { try walker.walk(root) { manifest = $0 } }
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        for table in try ReadableTables.tables(in: connection).keys.sorted() where table != "schema_migrations" {
+            guard let root = roots[table] else {
+                gapsByTable[table] = [Gap(after: nil, before: nil)]
+                continue
+            }
+            try copy(table, root, walker) { progress?("reading pages", UInt64(walker.pagesRead), UInt64(file.pageCount)) }
+        }
+        damagedPages = file.damaged.sorted()
+    }
+
+    func gaps(in table: String) -> [Gap] { gapsByTable[table] ?? [] }
+
+    func isComplete(_ tables: String...) -> Bool { tables.allSatisfy { gaps(in: $0).isEmpty } }
+
+    func execute(_ sql: String) throws(StorageError) { try mapErrors { () throws(SQLiteError) in try connection.execute(sql) } }
+
+    /// Nil stands for NULL.
+    func integer(_ sql: String) throws(StorageError) -> Int64? {
+        try mapErrors { () throws(SQLiteError) in try connection.integer(sql) }
+    }
+
+    func forEachRow(_ sql: String, _ body: (Statement) throws(StorageError) -> Void) throws(StorageError) {
+        let rows = try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+        defer { rows.reset() }
+        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) { try body(rows) }
+    }
+
+    private var statements: [String: Statement] = [:]
+
+    /// Runs a statement that is prepared only once.
+    func run(_ sql: String, _ values: [StoredValue]) throws(SQLiteError) {
+        let statement = if let prepared = statements[sql] { prepared } else { try connection.prepare(sql) }
+        statements[sql] = statement
+        for (position, value) in zip(Int32(1)..., values) {
+            switch value {
+            case .null: try statement.bindNull(position)
+            case .integer(let number): try statement.bind(position, number)
+            case .text(let bytes): try statement.bind(position, text: bytes)
+            case .blob(let bytes): try statement.bind(position, blob: bytes)
+            }
+        }
+        try statement.run()
+    }
+
+    private func copy(_ table: String, _ root: UInt32, _ walker: BTreeWalker, onRow: () -> Void) throws(StorageError) {
+        var columns: [String] = []
+        try forEachRow("PRAGMA table_info(\(table))") { columns.append($0.text(1)) }
+        let sql = "INSERT INTO \(table) VALUES (\(columns.map { _ in "?" }.joined(separator: ",")))"
+        var (gaps, last, isInGap): ([Gap], [StoredValue]?, Bool) = ([], nil, false)
+        try walker.walk(root) { (row) throws(StorageError) in
+            onRow()
+            guard let row, row.count == columns.count, try insert(row, sql) else {
+                if !isInGap { gaps.append(Gap(after: last, before: nil)) }
+                isInGap = true
+                return
+            }
+            if isInGap { gaps[gaps.count - 1].before = Array(row.prefix(2)) }
+            (last, isInGap, hasRows) = (Array(row.prefix(2)), false, true)
+        }
+        gapsByTable[table] = gaps
+    }
+
+    /// Returns false if the row does not fit the table, as when the file mixes pages of two transactions.
+    private func insert(_ row: [StoredValue], _ sql: String) throws(StorageError) -> Bool {
+        do { try run(sql, row) } catch {
+            // SQLITE_CONSTRAINT, SQLITE_MISMATCH
+            guard [19, 20].contains(error.code) else { throw StorageError(error) }
+            return false
+        }
+        return true
+    }
+
+    // MARK: The schema
+
+    private static func makeDatabase(_ path: String) throws(StorageError) -> Connection {
+        let connection = try mapErrors { () throws(SQLiteError) in
+            let connection = try Connection(path, as: .scratch)
+            try connection.execute(ConnectionProfile.incrementalVacuumPragma)
+            // A statement that violates a constraint must be undone.
+            try connection.execute("PRAGMA journal_mode=MEMORY")
+            return connection
+        }
+        do throws(Migrator.MigrationError) { _ = try Migrator.migrate(connection, Schema.state) } catch {
+            throw StorageError(error)
+        }
+        return connection
+    }
+
+    private static func tables(in connection: Connection) throws(StorageError) -> [String: UInt32] {
+        var roots: [String: UInt32] = [:]
+        try mapErrors { () throws(SQLiteError) in
+            try connection.forEachRow("SELECT name, rootpage FROM sqlite_schema WHERE type = 'table'") {
+                roots[$0.text(0)] = UInt32(clamping: $0.integer(1))
+            }
+        }
+        return roots
+    }
+
+    /// Root pages are numbered in the order of their creation, so the migrations and `VACUUM` each give one layout. If part of
+    /// the schema is unreadable, the layout that the remaining rows identify supplies the rest.
+    private static func rootPages(_ walker: BTreeWalker) throws(StorageError) -> (roots: [String: UInt32], isComplete: Bool) {
+        var (roots, isComplete) = ([String: UInt32](), true)
+        try walker.walk(1) { row in
+            guard let row, row.count == 5, let root = row[3].integer else {
+                isComplete = false
+                return
+            }
+            if row[0].bytes.elementsEqual("table".utf8) {
+                roots[String(decoding: row[1].bytes, as: UTF8.self)] = UInt32(clamping: root)
+            }
+        }
+        guard !isComplete else { return (roots, true) }
+        let reference = try makeDatabase(":memory:")
+        let migrated = try tables(in: reference)
+        try mapErrors { () throws(SQLiteError) in try reference.execute("VACUUM") }
+        let layouts = [migrated, try tables(in: reference)].filter { layout in
+            roots.allSatisfy { layout[$0.key] ?? $0.value == $0.value }
+        }
+        if layouts.count == 1 { roots.merge(layouts[0]) { found, _ in found } }
+        return (roots, false)
+    }
+
+    private static func requireKnownSchema(_ walker: BTreeWalker, _ root: UInt32, _ path: String) throws(StorageError) {
+        var version = 0
+        try walker.walk(root) { version = max(version, Int($0?.first?.integer ?? 0)) }
+        if Schema.prereleaseNumbers.contains(version) { throw StorageError.prereleaseFormat(of: path) }
+        let known = Schema.state.last?.number ?? 0
+        guard version == 0 || Schema.state.contains(where: { $0.number == version }) else {
+            throw .rejected(
+                "\(path) has schema number \(version), but this version reads state databases up to number \(known); "
+                    + "name a data directory or a backup, and use the version that wrote it")
+        }
+    }
+}

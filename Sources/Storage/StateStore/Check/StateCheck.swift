@@ -1,0 +1,45 @@
+import SQLite
+import StorageFiles
+
+/// Decides whether a copy of the state is sound: its pages have their checksums, its keys add up to its state hash, and its
+/// tables agree with each other.
+///
+/// Page checksums alone cannot tell, because a write that the disk has lost leaves an earlier page whose checksum is valid. The
+/// state hash is kept incrementally, so a mismatch remains when the affected keys are changed later.
+package enum StateCheck {
+    /// Checks a file in one read transaction. A writer may be running.
+    ///
+    /// - Throws: `corrupted` if the state is not sound.
+    @discardableResult
+    package static func run(_ path: String, isCancelled: @escaping () -> Bool = { false }) throws(StorageError) -> StateMetadata {
+        // A new connection has no cached pages.
+        let reader = try StateReader(path: path, as: .reader)
+        defer { reader.close() }
+        reader.connection.interrupt(when: isCancelled)
+        return try reader.withSnapshot { () throws(StorageError) in try run(reader).state }
+    }
+
+    /// Checks a frozen state, which does not hold back checkpoints.
+    package static func run(_ frozen: FrozenState, _ cancellation: CancellationToken) throws(StorageError) {
+        try frozen.withReader(cancellation) { (reader) throws(StorageError) in _ = try run(reader) }
+    }
+
+    package static func run(_ reader: StateReader) throws(StorageError) -> (state: StateMetadata, summary: StateSummary) {
+        try mapErrors { () throws(SQLiteError) in try reader.connection.checkIntegrity() }
+        let (state, summary) = try requireHash(reader)
+        func require(_ location: String, _ problem: String?) throws(StorageError) {
+            if let problem { throw .corrupted(file: reader.connection.path, location: location, reason: problem) }
+        }
+        try require("tables newest, deleted and revisions", reader.findMVCCProblem(state))
+        try require("table change_values", ValueLog.findProblem(reader))
+        try require("table events", reader.findEventProblem(state))
+        return (state, summary)
+    }
+
+    /// The cheap part of the check. It takes long v3 values by their stored checksums.
+    package static func requireHash(_ reader: StateReader) throws(StorageError) -> (state: StateMetadata, summary: StateSummary) {
+        let (state, summary) = (try reader.state(), try StateSummary(reader, readsLongValues: false))
+        try summary.require(state, file: reader.connection.path)
+        return (state, summary)
+    }
+}

@@ -1,0 +1,235 @@
+import Glibc
+import SQLite
+import StorageFiles
+
+/// Reads the pages of a database with a pointer map, verifies their checksums, and zeroes the space that is not in use, where
+/// SQLite leaves deleted rows. Only fragments of up to three bytes between cells remain. Each page gets a valid checksum.
+///
+/// Section numbers refer to sqlite.org/fileformat2.html.
+package final class CleanPages {
+    package let pageBytes: Int
+    package let pageCount: Int
+    private let connection: Connection
+    /// A page without its checksum.
+    private let usableBytes: Int
+    /// One bit for each page on the freelist.
+    private var free: [UInt64]
+    private var freelistTrunks: Set<Int> = []
+    /// Recently used pages of the pointer map.
+    private var maps: [Int: [UInt8]] = [:]
+
+    /// The page types of the pointer map (1.8).
+    private enum Kind: UInt8 {
+        case root = 1
+        case free, firstOverflow, laterOverflow, child
+    }
+
+    /// - Parameter connection: Has the `overlay` profile or an empty WAL, and makes no more changes.
+    package init(_ connection: Connection) throws(StorageError) {
+        self.connection = connection
+        (pageBytes, pageCount) = try mapErrors { () throws(SQLiteError) in
+            (try connection.pageBytes(), Int(try connection.integer("PRAGMA page_count") ?? 0))
+        }
+        usableBytes = pageBytes - PageChecksum.bytes
+        free = [UInt64](repeating: 0, count: pageCount / 64 + 1)
+        try readFreelist()
+    }
+
+    /// - Parameter numbers: Page numbers count from 1.
+    package func read(_ numbers: Range<Int>) throws(StorageError) -> [UInt8] {
+        let stored = try readStored(numbers)
+        var cleaned: [UInt8] = []
+        cleaned.reserveCapacity(stored.count)
+        for (number, start) in zip(numbers, stride(from: 0, to: stored.count, by: pageBytes)) {
+            var page = Array(stored[start..<start + pageBytes])
+            let unused = try unusedRanges(of: page, number)
+            page.withUnsafeMutableBytes { bytes in
+                for range in unused {
+                    UnsafeMutableRawBufferPointer(rebasing: bytes[range]).initializeMemory(as: UInt8.self, repeating: 0)
+                }
+            }
+            PageChecksum.set(&page, number: UInt32(number))
+            cleaned += page
+        }
+        return cleaned
+    }
+
+    /// The cleaned page; nil if the stored one is clean already.
+    func replacement(for number: Int) throws(StorageError) -> [UInt8]? {
+        var page = try readStored(number..<number + 1)
+        let stored = page
+        for range in try unusedRanges(of: page, number) {
+            page.replaceSubrange(range, with: [UInt8](repeating: 0, count: range.count))
+        }
+        guard memcmp(page, stored, pageBytes) != 0 else { return nil }
+        PageChecksum.set(&page, number: UInt32(number))
+        return page
+    }
+
+    private func unusedRanges(of page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
+        // The lock-byte page (1.4) and the leaves of the freelist may never have been written, and then have no checksum.
+        if number == lockPage { return [0..<usableBytes] }
+        if number > 1, number == mapPage(of: number) {
+            try verify(page, number)
+            return []
+        }
+        let kind = number == 1 ? .root : try entry(of: number).kind
+        guard (kind == .free) == isFree(number) else { throw damage(number, "the freelist and the pointer map disagree") }
+        if kind == .free, !freelistTrunks.contains(number) { return [0..<usableBytes] }
+        try verify(page, number)
+        switch kind {
+        case .free:
+            // Checked before, but the page may have been reused since if the file was thawed.
+            let end = 8 + 4 * page.number(at: 4, bytes: 4)
+            guard end <= usableBytes else { throw damage(number, "the freelist is invalid") }
+            return [end..<usableBytes]
+        case .root, .child: return try unusedRanges(ofBTree: page, number)
+        case .firstOverflow, .laterOverflow:
+            return page.number(at: 0, bytes: 4) != 0 ? [] : [4 + (try payloadBytes(onLastOverflow: number))..<usableBytes]
+        }
+    }
+
+    // MARK: B-tree pages (1.6) and overflow pages (1.7)
+
+    private struct Header {
+        let type: UInt8
+        let firstFreeblock: Int
+        let contentStart: Int
+        let cellPointers: Range<Int>
+    }
+
+    private func header(of page: [UInt8], _ number: Int) throws(StorageError) -> Header {
+        let start = number == 1 ? 100 : 0
+        let (type, content) = (page[start], page.number(at: start + 5, bytes: 2))
+        let pointers = start + (type & 8 != 0 ? 8 : 12)
+        let header = Header(
+            type: type, firstFreeblock: page.number(at: start + 1, bytes: 2), contentStart: content == 0 ? 65536 : content,
+            cellPointers: pointers..<pointers + 2 * page.number(at: start + 3, bytes: 2))
+        guard type == 2 || type == 5 || type == 10 || type == 13, header.cellPointers.upperBound <= header.contentStart,
+            header.contentStart <= usableBytes
+        else { throw damage(number, "its header is invalid") }
+        return header
+    }
+
+    private func unusedRanges(ofBTree page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
+        let header = try header(of: page, number)
+        var ranges = [header.cellPointers.upperBound..<header.contentStart]
+        var (block, end) = (header.firstFreeblock, header.contentStart)
+        while block != 0 {
+            let size = page.number(at: block + 2, bytes: 2)
+            guard block >= end, size >= 4, block + size <= usableBytes else { throw damage(number, "a freeblock is invalid") }
+            end = block + size
+            ranges.append(block + 4..<end)
+            block = page.number(at: block, bytes: 2)
+        }
+        return ranges
+    }
+
+    /// Only the cell that owns a chain of overflow pages tells how much of the last one is in use.
+    private func payloadBytes(onLastOverflow last: Int) throws(StorageError) -> Int {
+        var (first, link, earlierPages) = (last, try entry(of: last), 0)
+        while link.kind == .laterOverflow, earlierPages < pageCount {
+            (first, link, earlierPages) = (link.parent, try entry(of: link.parent), earlierPages + 1)
+        }
+        let owner = try verifiedPage(link.parent)
+        let header = try header(of: owner, link.parent)
+        let most = header.type == 13 ? usableBytes - 35 : (usableBytes - 12) * 64 / 255 - 23
+        let least = (usableBytes - 12) * 32 / 255 - 23
+        for pointer in stride(from: header.cellPointers.lowerBound, to: header.cellPointers.upperBound, by: 2) {
+            var offset = owner.number(at: pointer, bytes: 2) + (header.type == 2 ? 4 : 0)
+            let size = owner.varint(at: &offset)
+            guard size > most else { continue }
+            if header.type == 13 { _ = owner.varint(at: &offset) }
+            let fitting = least + (size - least) % (usableBytes - 4)
+            let local = fitting <= most ? fitting : least
+            let rest = size - local - earlierPages * (usableBytes - 4)
+            if owner.number(at: offset + local, bytes: 4) == first, (1...usableBytes - 4).contains(rest) { return rest }
+        }
+        throw damage(last, "no row refers to this overflow page")
+    }
+
+    // MARK: The freelist (1.5) and the pointer map (1.8)
+
+    private func readFreelist() throws(StorageError) {
+        var trunk = try verifiedPage(1).number(at: 32, bytes: 4)
+        while trunk != 0 {
+            let page = try verifiedPage(trunk)
+            let end = 8 + 4 * page.number(at: 4, bytes: 4)
+            guard freelistTrunks.insert(trunk).inserted, end <= usableBytes else {
+                throw damage(trunk, "the freelist is invalid")
+            }
+            for number in [trunk] + stride(from: 8, to: end, by: 4).map({ page.number(at: $0, bytes: 4) }) {
+                guard number <= pageCount else { throw damage(trunk, "the freelist is invalid") }
+                free[number / 64] |= 1 << UInt64(number % 64)
+            }
+            trunk = page.number(at: 0, bytes: 4)
+        }
+    }
+
+    private func isFree(_ number: Int) -> Bool { free[number / 64] & 1 << UInt64(number % 64) != 0 }
+
+    private var lockPage: Int { (1 << 30) / pageBytes + 1 }
+
+    private func mapPage(of number: Int) -> Int {
+        let group = usableBytes / 5 + 1
+        let first = (number - 2) / group * group + 2
+        return first == lockPage ? first + 1 : first
+    }
+
+    private func entry(of number: Int) throws(StorageError) -> (kind: Kind, parent: Int) {
+        let mapNumber = mapPage(of: number)
+        guard number > mapNumber else { throw damage(mapNumber, "the pointer map is invalid") }
+        if maps.count > 64 { maps.removeAll() }
+        let map = if let cached = maps[mapNumber] { cached } else { try verifiedPage(mapNumber) }
+        maps[mapNumber] = map
+        let offset = 5 * (number - mapNumber - 1)
+        guard let kind = Kind(rawValue: map[offset]) else { throw damage(mapNumber, "the pointer map is invalid") }
+        return (kind, map.number(at: offset + 1, bytes: 4))
+    }
+
+    // MARK: Reading
+
+    private func readStored(_ numbers: Range<Int>) throws(StorageError) -> [UInt8] {
+        try mapErrors { () throws(SQLiteError) in
+            try connection.readMainFile(at: (numbers.lowerBound - 1) * pageBytes, count: numbers.count * pageBytes)
+        }
+    }
+
+    private func verifiedPage(_ number: Int) throws(StorageError) -> [UInt8] {
+        guard number >= 1, number <= pageCount else { throw damage(number, "a page refers to it, but it does not exist") }
+        let page = try readStored(number..<number + 1)
+        try verify(page, number)
+        return page
+    }
+
+    private func verify(_ page: [UInt8], _ number: Int) throws(StorageError) {
+        guard PageChecksum.isValid(page, number: UInt32(number)) else { throw damage(number, "its checksum is wrong") }
+    }
+
+    private func damage(_ number: Int, _ reason: String) -> StorageError {
+        .corrupted(file: connection.path, location: "page \(number)", reason: reason)
+    }
+}
+
+extension [UInt8] {
+    fileprivate func number(at offset: Int, bytes: Int) -> Int { Int(bigEndian(at: offset, count: bytes)) }
+
+    /// Reads a varint and advances `offset`. The end of the page ends it too.
+    fileprivate func varint(at offset: inout Int) -> Int {
+        var value = 0
+        for position in 1...9 where offset < count {
+            let byte = Int(self[offset])
+            offset += 1
+            value = position == 9 ? value << 8 | byte : value << 7 | byte & 0x7f
+            if byte < 0x80 { break }
+        }
+        return value
+    }
+}
+
+extension [UInt8] {
+    /// An unsigned number of up to four bytes; 0 if it extends past the end.
+    package func bigEndian(at offset: Int, count: Int) -> UInt32 {
+        offset + count <= self.count ? self[offset..<offset + count].reduce(0) { $0 << 8 | UInt32($1) } : 0
+    }
+}

@@ -1,0 +1,60 @@
+import Auth
+import History
+import MVCC
+import SQLite
+import StorageFiles
+
+/// Sequential access to the MVCC store of a verified backup, for exporting or hashing it.
+package struct BackupRevisions {
+    package let leases: [(id: Int64, seconds: Int64)]
+    package let latestRevision: Int64
+    /// The compaction revision; earlier revisions cannot be read.
+    package let compacted: Int64
+    /// The users and roles of both APIs.
+    package let access: V2AuthStore
+    package let hasV2Keys: Bool
+    private let rows: MVCCReader
+
+    package init(backup path: String) throws(StorageError) {
+        let reader = try StateReader(path: path, as: .immutable)
+        let rows = reader.mvcc
+        self.rows = rows
+        access = try reader.access()
+        hasV2Keys = try mapErrors { () throws(SQLiteError) in
+            let connection = try Connection(path, as: .immutable)
+            defer { connection.close() }
+            var isFound = false
+            try connection.forEachRow("SELECT 1 FROM nodes LIMIT 1") { _ in isFound = true }
+            return isFound
+        }
+        let revisions = try reader.state().revisions
+        // etcd can represent skipped revisions only as compacted ones.
+        (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))
+        leases = try mapErrors { () throws(SQLiteError) in try rows.leases() }.map { ($0.key, $0.value) }
+    }
+
+    /// Visits the keys of an uncompacted revision in order.
+    package func forEachKey(at revision: Int64, _ body: (KeyValue) -> Void) throws(StorageError) {
+        let empty = BufferSnapshot(
+            buffers: [], tombstones: [], storedRevision: latestRevision, latestRevision: latestRevision,
+            countIndex: RangeCountIndex(), pageCounts: PageCountCache())
+        let view = MergedView(empty, rows, stored: try mapErrors { () throws(SQLiteError) in try rows.counters() })
+        _ = try view.scan(KeySelection(.v3, prefix: []).range, at: revision, isDescending: false, withValues: true) {
+            body($0)
+            return true
+        }
+    }
+
+    /// Visits every uncompacted change in order. For a deletion, only `key` and `modified` are meaningful.
+    package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError)
+    {
+        var failure: StorageError?
+        try mapErrors { () throws(SQLiteError) in
+            try rows.changes(from: 0) { row, state in
+                do throws(StorageError) { try body(state(), row.version == 0) } catch { failure = error }
+                return failure == nil
+            }
+        }
+        if let failure { throw failure }
+    }
+}

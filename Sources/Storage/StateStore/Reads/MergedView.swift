@@ -1,0 +1,181 @@
+import MVCC
+import SQLite
+import StorageFiles
+
+/// The one merge of the write buffers with the state database, for the apply thread and the read pools alike.
+///
+/// It is valid within one transaction of the file, which may be behind the revision that is read, or ahead of it. A buffered change
+/// takes precedence over a row; a row that is too new leads to an older one through its change chain.
+final class MergedView: MVCCView {
+    typealias Failure = StorageError
+
+    private let buffers: BufferSnapshot
+    private let rows: MVCCReader
+    private let stored: MVCCCounters
+    private let isOverdue: () -> Bool
+    private(set) var findings = ReadFindings()
+
+    /// - Parameter stored: The counters in the transaction, which has reached `buffers.storedRevision`.
+    init(_ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, isOverdue: @escaping () -> Bool = { false }) {
+        (self.buffers, self.rows, self.stored, self.isOverdue) = (buffers, rows, stored, isOverdue)
+    }
+
+    var shouldYield: Bool { isOverdue() }
+
+    // MARK: Keys
+
+    func state(of key: [UInt8], at revision: Int64?, withValue: Bool) throws(StorageError) -> KeyValue? {
+        try state(of: KeyBytes(key), at: ReadPoint(revision: revision ?? .max), withValue: withValue)
+    }
+
+    func state(of key: KeyBytes, at point: ReadPoint, withValue: Bool) throws(StorageError) -> KeyValue? {
+        if let buffered = buffers.lookUp(key, at: point) { return buffered.state?.with(value: withValue) }
+        return try mapErrors { () throws(SQLiteError) in
+            var row = try rows.newest(key) ?? CachedKey(state: nil, change: MVCCChange.unknown)
+            if withValue, !row.hasValue, let state = row.state, state.modified <= point.revision {
+                row.state?.value = try rows.value(of: row.change)
+                row.hasValue = true
+            }
+            findings.add(.key(key, row), storedRevision: stored.current)
+            return try state(of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
+        }
+    }
+
+    /// The state of a key without a visible buffered change, given its latest `row`.
+    private func state(of key: KeyBytes, _ row: CachedKey, at point: ReadPoint, _ unflushed: [RangeTombstone], withValue: Bool)
+        throws(SQLiteError) -> KeyValue?
+    {
+        if let state = row.state, state.modified <= point.revision {
+            return unflushed.hide(state, writtenBy: row.change) ? nil : state.with(value: withValue)
+        }
+        guard stored.current > point.revision else { return nil }
+        let newest = row.change == MVCCChange.unknown ? try rows.deletion(of: key) ?? 0 : row.change
+        guard newest != 0 else { return nil }
+        let change = try rows.change(from: newest, upTo: try rows.lastChange(upTo: point.revision, among: stored.change))
+        return try rows.state(after: change, key: key.bytes, withValue: withValue)
+    }
+
+    // MARK: Ranges
+
+    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+        throws(StorageError) -> KeyRange?
+    {
+        try merge(range, at: ReadPoint(revision: revision ?? .max), isDescending: isDescending, withValues: withValues, body)
+    }
+
+    /// As `scan`.
+    @discardableResult
+    func merge(
+        _ range: KeyRange, at point: ReadPoint, isDescending: Bool = false, withValues: Bool,
+        _ body: (KeyValue) throws(StorageError) -> Bool
+    ) throws(StorageError) -> KeyRange? {
+        let unflushed = buffers.tombstones(after: stored.current, at: point)
+        var changed = buffers.buffers.map { SortedChanges.Cursor($0, range, isDescending: isDescending) }
+        var rest: KeyRange?
+        func order(_ one: KeyBytes, _ other: KeyBytes) -> Int {
+            isDescending ? other.order(against: one) : one.order(against: other)
+        }
+        func firstChanged() -> KeyBytes? { changed.lazy.compactMap { $0.key }.min { order($0, $1) < 0 } }
+        var buffered = firstChanged()
+        /// Returns false if the scan must end.
+        func visit(_ key: KeyBytes, _ row: CachedKey?) throws(StorageError) -> Bool {
+            var (change, found): (SortedChanges.Element?, KeyValue?)
+            if key == buffered {
+                for index in changed.indices.reversed() where changed[index].key == key {
+                    change = changed[index].next(at: point) ?? change
+                }
+                buffered = firstChanged()
+            }
+            if let change {
+                found = buffers.state(after: change, at: point)?.with(value: withValues)
+            } else if let row {
+                do { found = try state(of: key, row, at: point, unflushed, withValue: withValues) } catch {
+                    throw StorageError(error)
+                }
+            }
+            guard try found.map(body) == false || isOverdue() else { return true }
+            rest = range.rest(after: key.bytes, isDescending: isDescending)
+            return false
+        }
+        // The rows of deleted ranges are not scanned.
+        let parts = unflushed.remainder(of: range)
+        for part in isDescending ? parts.reversed() : parts {
+            let cursor = try mapErrors { () throws(SQLiteError) in
+                try rows.makeCursor(
+                    part, withValues: withValues, withDeleted: stored.current > point.revision, isDescending: isDescending)
+            }
+            defer { cursor.stop() }
+            func nextRow() throws(StorageError) -> MVCCReader.RowCursor.Row? {
+                do { return try cursor.next() } catch { throw StorageError(error) }
+            }
+            while let row = try nextRow() {
+                while let key = buffered, order(key, row.key) < 0 { guard try visit(key, nil) else { return rest } }
+                guard try visit(row.key, row.known) else { return rest }
+            }
+        }
+        while let key = buffered, try visit(key, nil) {}
+        return rest
+    }
+
+    // MARK: Counts
+
+    func countSome(in range: KeyRange, at revision: Int64?) throws(StorageError) -> (count: Int64, rest: [KeyRange]) {
+        if let revision, let count = buffers.pageCounts.count(of: range, at: revision) { return (count, []) }
+        let point = ReadPoint(revision: revision ?? .max)
+        if point.revision >= buffers.latestRevision, let known = buffers.countIndex.count(range) { return known }
+        if buffers.hasTombstone(in: range, after: stored.current, at: point) { return try countByMerging(range, at: point) }
+        let next = try mapErrors { () throws(SQLiteError) in try rows.key(atOffset: RangeCountIndex.keysPerBucket, in: range) }
+        let (bucket, rest) = next.map { (KeyRange(range.start, .before($0)), [KeyRange($0, range.end)]) } ?? (range, [])
+        let keys = try next != nil ? RangeCountIndex.keysPerBucket : mapErrors { () throws(SQLiteError) in try rows.count(range) }
+        findings.add(.bucket(bucket, keys: keys), storedRevision: stored.current)
+        guard stored.current > point.revision else {
+            return (keys + buffers.addedKeys(in: bucket, after: stored.current, at: point), rest)
+        }
+        let counted = try countByMerging(bucket, at: point)
+        return (counted.count, counted.rest + rest)
+    }
+
+    private func countByMerging(_ range: KeyRange, at point: ReadPoint) throws(StorageError) -> (count: Int64, rest: [KeyRange]) {
+        var count: Int64 = 0
+        let rest = try merge(range, at: point, withValues: false) { _ in
+            count += 1
+            return true
+        }
+        return (count, rest.map { $0.isEmpty ? [] : [$0] } ?? [])
+    }
+
+    func remember(count: Int64, of range: KeyRange, at revision: Int64) {
+        buffers.pageCounts.record(count, of: range, at: revision)
+    }
+}
+
+/// The findings of reads in the file, for the apply thread's cache and count index. `StateMachine.learn` drops what is stale.
+package struct ReadFindings: Sendable {
+    enum Finding {
+        case key(KeyBytes, CachedKey)
+        case bucket(KeyRange, keys: Int64)
+    }
+
+    /// Each with the revision of the transaction in which it was made.
+    private(set) var all: [(finding: Finding, storedRevision: Int64)] = []
+    /// The approximate size in memory.
+    package private(set) var bytes = 0
+
+    /// A transaction may read one large value thousands of times.
+    private static let maxBytes = 2 << 20
+
+    package init() {}
+
+    package mutating func append(_ other: ReadFindings) {
+        for (finding, revision) in other.all { add(finding, storedRevision: revision) }
+    }
+
+    mutating func add(_ finding: Finding, storedRevision: Int64) {
+        guard bytes <= Self.maxBytes else { return }
+        all.append((finding, storedRevision))
+        switch finding {
+        case .key(let key, let row): bytes += 200 + key.bytes.count + (row.state?.value.count ?? 0)
+        case .bucket(let range, _): bytes += 200 + range.start.count + range.rangeEnd.count
+        }
+    }
+}

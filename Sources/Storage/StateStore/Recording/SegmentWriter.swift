@@ -1,0 +1,299 @@
+import Codec
+import History
+import MVCC
+import Raft
+import SQLite
+import StorageFiles
+import V2Store
+
+/// Appends to one open segment. Confined to one thread at a time.
+package final class SegmentWriter {
+    let path: String
+    /// The state after the last entry.
+    private(set) var end: StateMark
+    private(set) var timeline: UInt32
+    /// The size of the file after the last commit.
+    package private(set) var bytes = 0
+    private let connection: Connection
+    private let insertEntry: Statement
+    private let insertChange: Statement
+    private let insertState: Statement
+    private let updateHeader: Statement
+    private var changeCount: Int64 = 0
+    private var keyBytes = 0
+    /// The bytes that the running transaction may still add.
+    private var allowance = 0
+    private let hasLargePages: Bool
+    /// The number of flushes in a row that the other page size would have suited.
+    private var unsuitedFlushes = 0
+    private var values = SegmentValues()
+    private var hasKeyIndex = false
+
+    /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone. Updates of
+    /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
+    static let largeFlushBytes = 1 << 20
+    private static let largeFlushDeletions = 10_000
+    private static let largePageBytes = 64 << 10
+    private static let maxSmallFlushes = 100
+    /// Bounds the memory of `values`, and of sorting the keys when the segment is closed.
+    private static let maxChanges: Int64 = 250_000
+    private static let maxKeyBytes = 32 << 20
+
+    /// Whether a segment that starts with `buffer` gets large pages.
+    static func needsLargePages(_ buffer: WriteBuffer) -> Bool {
+        buffer.totalBytes >= largeFlushBytes || buffer.largeDeletionKeys >= largeFlushDeletions
+    }
+
+    /// False if a new segment is cheaper. Small pages are poorly filled under load; without load, each commit writes several large
+    /// pages twice. A key index would be updated at random places.
+    func isSuitable(for buffer: WriteBuffer) -> Bool {
+        guard !hasKeyIndex, changeCount < Self.maxChanges, keyBytes < Self.maxKeyBytes else { return false }
+        if hasLargePages { return unsuitedFlushes < Self.maxSmallFlushes }
+        return buffer.largeDeletionKeys < Self.largeFlushDeletions && (unsuitedFlushes == 0 || !Self.needsLargePages(buffer))
+    }
+
+    /// Creates the file. It counts as empty until the first `append` has committed.
+    package init(_ path: String, identity: Identity, start: StateMark, hasLargePages: Bool = false) throws(StorageError) {
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .segmentWriter) }
+        (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
+        self.hasLargePages = hasLargePages
+        if hasLargePages {
+            try mapErrors { () throws(SQLiteError) in
+                try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
+            }
+        }
+        do { _ = try Migrator.migrate(connection, Schema.history) } catch { throw StorageError(error) }
+        func prepare(_ sql: String) throws(StorageError) -> Statement {
+            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+        }
+        func insert(into table: String, columns: Int) -> String {
+            "INSERT INTO \(table) VALUES (\(Array(repeating: "?", count: columns).joined(separator: ", ")))"
+        }
+        insertEntry = try prepare(insert(into: "log", columns: 17))
+        insertChange = try prepare(insert(into: "changes", columns: 20))
+        insertState = try prepare(insert(into: "states", columns: 6))
+        updateHeader = try prepare(
+            """
+            INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?, ?, ?, ?)
+            ON CONFLICT(only) DO UPDATE SET timeline = excluded.timeline, max_time = max(max_time, excluded.max_time),
+                min_time = min(min_time, excluded.min_time), clock_steps = clock_steps + excluded.clock_steps,
+                total_clock_steps = excluded.total_clock_steps
+            """)
+    }
+
+    package func close() { connection.close() }
+
+    /// Indexes a segment whose path is `:memory:`, and hands it over for reading.
+    package func finishInMemory() throws(StorageError) -> Connection {
+        if !hasKeyIndex { try mapErrors { () throws(SQLiteError) in try connection.execute(SegmentWriter.keyIndexSQL) } }
+        return connection
+    }
+
+    /// Appends the entries of a write buffer in one durable transaction. After an error the writer must be closed.
+    ///
+    /// - Parameters:
+    ///   - stored: The state before the buffer.
+    ///   - maxBytes: Throws `diskFull` once the rows exceed this size.
+    package func append(_ buffer: WriteBuffer, end newEnd: StateMark, stored: StateReader, maxBytes: Int) throws(StorageError) {
+        // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
+        connection.releaseCacheMemory()
+        allowance = maxBytes
+        unsuitedFlushes = Self.needsLargePages(buffer) == hasLargePages ? 0 : unsuitedFlushes + 1
+        // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
+        defer { connection.rollBack() }
+        let times = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
+        try mapErrors { () throws(SQLiteError) in
+            if bytes == 0 { try put(end) }
+            try put(newEnd)
+            try updateHeader.bind(1, Int64(buffer.timeline ?? timeline))
+            try updateHeader.bind(2, times.latest)
+            try updateHeader.bind(3, times.earliest)
+            try updateHeader.bind(4, times.steps)
+            try updateHeader.bind(5, buffer.state.clockSteps)
+            try updateHeader.run()
+            Failpoint.hit("history.before-commit")
+            try connection.execute("COMMIT")
+        }
+        (end, timeline, bytes) = (newEnd, buffer.timeline ?? timeline, max(1, FileOperations.size(path) ?? 0))
+    }
+
+    /// The summary by which a search for a time skips a segment.
+    private struct EntryTimes {
+        var earliest = Int64.max
+        var latest: Int64 = 0
+        var steps: Int64 = 0
+
+        mutating func add(_ payload: EntryPayload) {
+            if payload.time != 0 { (earliest, latest) = (min(earliest, payload.time), max(latest, payload.time)) }
+            if payload.kind == EntryKind.clock.rawValue { steps += 1 }
+        }
+    }
+
+    private func putEntries(of buffer: WriteBuffer, _ stored: StateReader) throws(StorageError) -> EntryTimes {
+        let (recording, revisions) = (buffer.recording, buffer.revisions ?? MVCCWriteBuffer(first: 1))
+        var (nodesStart, changesStart, times) = (0, 0, EntryTimes())
+        var nextTombstone = 0
+        /// Records the tombstones of `entry` that precede the change at `offset`.
+        func putTombstones(before offset: Int, of entry: Recording.Entry) throws(StorageError) {
+            while nextTombstone < revisions.tombstones.count {
+                let tombstone = revisions.tombstones[nextTombstone]
+                guard tombstone.offset <= offset, tombstone.deletion.revision <= entry.revision else { return }
+                try revisions.visitKeys(ofTombstone: nextTombstone, stored: stored) { (state, cached) throws(StorageError) in
+                    try put(tombstone.change(of: KeyBytes(state.key), previous: cached.change), of: entry, in: revisions, stored)
+                }
+                nextTombstone += 1
+            }
+        }
+        if !revisions.tombstones.isEmpty, buffer.largeDeletionKeys >= Self.largeFlushDeletions { try prepareForLargeDeletion() }
+        for entry in recording.entries {
+            for offset in nodesStart..<entry.nodesEnd { try put(recording.nodes[offset], of: entry, in: buffer, stored) }
+            for offset in changesStart..<entry.changesEnd {
+                try putTombstones(before: offset, of: entry)
+                let number = revisions.number(at: offset, after: revisions.tombstones[..<nextTombstone].last)
+                try put(revisions.changes[offset], number: number, of: entry, in: revisions, stored)
+            }
+            try putTombstones(before: entry.changesEnd, of: entry)
+            try spend(entry.entry.payload.size)
+            try mapErrors { () throws(SQLiteError) in try put(entry) }
+            (nodesStart, changesStart) = (entry.nodesEnd, entry.changesEnd)
+            times.add(entry.entry.payload)
+        }
+        return times
+    }
+
+    /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order.
+    private func prepareForLargeDeletion() throws(StorageError) {
+        guard !hasKeyIndex else { return }
+        try mapErrors { () throws(SQLiteError) in try connection.execute(SegmentWriter.keyIndexSQL) }
+        hasKeyIndex = true
+    }
+
+    private func put(_ change: Recording.NodeChange, of entry: Recording.Entry, in buffer: WriteBuffer, _ stored: StateReader)
+        throws(StorageError)
+    {
+        func version(_ node: TreeNode) -> SegmentValues.Version {
+            SegmentValues.Version(number: Int64(clamping: node.modified), state: KeyState(node))
+        }
+        switch change {
+        case .node(let path, let keysIndex, let before, let after):
+            try put(
+                .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: before.map(version),
+                after: after.map(version))
+        case .storedSubtree(let offset, let keysIndex):
+            let removal = buffer.deferredRemovals[offset]
+            var failure: StorageError?
+            try stored.visitSubtree(removal.path) { path, node in
+                guard failure == nil, removal.includes(path) else { return }
+                do throws(StorageError) {
+                    try put(
+                        .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: version(node), after: nil)
+                } catch { failure = error }
+            }
+            if let failure { throw failure }
+        }
+    }
+
+    /// - Parameter number: Its MVCC change number. Nothing refers to a deletion, which therefore needs none.
+    private func put(
+        _ change: MVCCChange, number: Int64 = 0, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader
+    )
+        throws(StorageError)
+    {
+        var before: SegmentValues.Version?
+        if !change.isNew {
+            let previous = try mapErrors { () throws(SQLiteError) -> KeyValue? in
+                if let buffered = buffer[change.previous] { return buffered.state }
+                return try stored.mvcc.state(after: change.previous, key: change.key.bytes, withValue: true)
+            }
+            guard let previous else {
+                throw .corrupted(
+                    file: stored.connection.path, location: "table revisions", reason: "change \(change.previous) is missing")
+            }
+            before = SegmentValues.Version(number: change.previous, state: KeyState(previous))
+        }
+        let isPut = change.version != 0
+        try put(
+            .v3, change.key.bytes, isPut ? .put : entry.action, change.revision, of: entry, before: before,
+            after: isPut ? SegmentValues.Version(number: number, state: KeyState(change.state)) : nil)
+    }
+
+    private func put(
+        _ space: KeySpace, _ key: [UInt8], _ action: ChangeAction, _ revision: Int64, of entry: Recording.Entry,
+        before: SegmentValues.Version?, after: SegmentValues.Version?
+    ) throws(StorageError) {
+        changeCount += 1
+        keyBytes += key.count
+        let (previous, value) = values.place(
+            before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
+        try spend(64 + key.count + (value?.bytes?.count ?? 0) + (previous?.bytes?.count ?? 0))
+        try mapErrors { () throws(SQLiteError) in
+            let row = insertChange
+            try row.bind(1, changeCount)
+            try row.bind(2, Int64(clamping: entry.entry.index.value))
+            try row.bind(3, Int64(space.rawValue))
+            try row.bind(4, blob: key)
+            try row.bind(5, Int64(action.rawValue))
+            try row.bind(6, revision)
+            try bind(after?.state, of: space, from: 7)
+            try bind(before?.state, of: space, from: 11)
+            try row.bind(15, value?.change)
+            try row.bind(16, previous?.change)
+            try row.bind(17, value?.range.map { Int64($0.lowerBound + 1) })
+            try row.bind(18, value?.range.map { Int64($0.count) })
+            if let bytes = value?.bytes { try row.bind(19, blob: bytes) } else { try row.bindNull(19) }
+            if let bytes = previous?.bytes { try row.bind(20, blob: bytes) } else { try row.bindNull(20) }
+            try row.run()
+        }
+    }
+
+    private func bind(_ state: KeyState?, of space: KeySpace, from first: Int32) throws(SQLiteError) {
+        guard let state else {
+            for position in first..<first + 4 { try insertChange.bindNull(position) }
+            return
+        }
+        try insertChange.bind(first, state.created)
+        try insertChange.bind(first + 1, state.modified)
+        try insertChange.bind(first + 2, space == .v3 ? state.version : state.isDirectory ? 1 : 0)
+        try insertChange.bind(first + 3, state.lease != 0 ? state.lease : state.expiration)
+    }
+
+    private func put(_ recorded: Recording.Entry) throws(SQLiteError) {
+        let (row, payload) = (insertEntry, recorded.entry.payload)
+        try row.bind(1, Int64(clamping: recorded.entry.index.value))
+        try row.bind(2, Int64(clamping: recorded.entry.term.value))
+        try row.bind(3, payload.time)
+        try row.bind(4, Int64(recorded.outcome.rawValue))
+        try row.bind(5, recorded.revision)
+        try row.bind(6, Int64(clamping: recorded.keysIndex))
+        try row.bind(7, changeCount)
+        try row.bind(8, Int64(payload.kind))
+        try row.bind(9, Int64(payload.version))
+        try row.bind(10, Int64(payload.operation))
+        try row.bind(11, Int64(bitPattern: payload.request))
+        try row.bind(12, Int64(bitPattern: payload.proposer.member.value))
+        try row.bind(13, Int64(bitPattern: payload.proposer.run))
+        try row.bind(14, text: payload.client)
+        try row.bind(15, blob: payload.path)
+        try row.bind(16, blob: payload.options)
+        try row.bind(17, blob: payload.value)
+        try row.run()
+    }
+
+    private func put(_ mark: StateMark) throws(SQLiteError) {
+        try insertState.bind(1, Int64(clamping: mark.index))
+        try insertState.bind(2, Int64(clamping: mark.term.value))
+        try insertState.bind(3, mark.position.time)
+        try insertState.bind(4, mark.position.revision)
+        try insertState.bind(5, Int64(clamping: mark.position.keysIndex))
+        try insertState.bind(6, text: mark.hash.hex)
+        try insertState.run()
+    }
+
+    private func spend(_ count: Int) throws(StorageError) {
+        allowance -= count
+        guard allowance >= 0 else { throw .diskFull("the changes of one flush exceed the space allowed for the history") }
+    }
+
+    package static let keyIndexSQL = "CREATE INDEX changes_key ON changes(api, key)"
+}

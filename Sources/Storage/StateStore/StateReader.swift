@@ -1,0 +1,429 @@
+import Auth
+import Members
+import Raft
+import SQLite
+import StorageFiles
+import V2Store
+
+/// Reads the committed contents of the state database. Confined to one thread. A server's reader never writes or checkpoints.
+package final class StateReader {
+    package let connection: Connection
+    private let selectNode: Statement
+    private let selectPathsAfter: Statement
+    private let selectChildren: Statement
+    private let selectChildNames: Statement
+    private let selectDue: Statement
+    private let selectNextDue: Statement
+    private let selectNthDue: Statement
+    private let selectEventsFrom: Statement
+    private let begin: Statement
+    private let end: Statement
+    private var isInTransaction = false
+    /// The number of the file's last migration.
+    package let schema: Int
+    /// The columns that `node(_:_:)` decodes.
+    let nodeColumns: String
+    let mvcc: MVCCReader
+
+    package init(_ connection: Connection) throws(StorageError) {
+        self.connection = connection
+        let schema = try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) }
+        let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
+        (self.schema, self.nodeColumns) = (schema, nodeColumns)
+        func prepare(_ sql: String) throws(StorageError) -> Statement {
+            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+        }
+        selectNode = try prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
+        selectPathsAfter = try prepare(
+            "SELECT parent, name FROM nodes WHERE (parent, name) > (?, ?) ORDER BY parent, name LIMIT ?")
+        selectChildren = try prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? ORDER BY name")
+        selectChildNames = try prepare("SELECT name FROM nodes WHERE parent = ?")
+        selectDue = try prepare(
+            "SELECT expiration, parent, name FROM nodes WHERE expiration BETWEEN ? AND ?")
+        selectNextDue = try prepare("SELECT min(expiration) FROM nodes WHERE expiration >= ?")
+        selectNthDue = try prepare("SELECT expiration FROM nodes WHERE expiration >= ? ORDER BY expiration LIMIT 1 OFFSET ?")
+        selectEventsFrom = try prepare(
+            """
+            SELECT "index", action, path, dir, \(ValueLog.expression("value")), created, expiration,
+                   previous_dir, \(ValueLog.expression("previous_value")), previous_created,
+                   previous_modified, previous_expiration, time, refresh
+            FROM events WHERE "index" >= ? ORDER BY "index"
+            """)
+        mvcc = try mapErrors { () throws(SQLiteError) in try MVCCReader(connection) }
+        begin = try prepare("BEGIN")
+        end = try prepare("COMMIT")
+    }
+
+    package convenience init(path: String, as profile: ConnectionProfile) throws(StorageError) {
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: profile) }
+        do { try Migrator.requireKnown(connection, Schema.state) } catch { throw StorageError(error) }
+        // The checksum has verified each page that a pool reads. Checking its cells too would add a seventh to the cost of a list.
+        if profile == .pooledReader, connection.hasPageChecksums {
+            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA cell_size_check=OFF") }
+        }
+        try self.init(connection)
+    }
+
+    package func close() { connection.close() }
+
+    /// Call after the writer has committed: the next read would invalidate the cached pages anyway.
+    package func releaseCacheMemory() { connection.releaseCacheMemory() }
+
+    /// Starts a read transaction. Until `endRead`, all reads see one snapshot and are cheaper, because the file is locked only
+    /// once.
+    package func beginRead() throws(StorageError) {
+        guard !isInTransaction else { return }
+        try mapErrors { () throws(SQLiteError) in try begin.run() }
+        isInTransaction = true
+    }
+
+    /// Ends the read transaction, so that the WAL can restart.
+    package func endRead() throws(StorageError) {
+        guard isInTransaction else { return }
+        // After a corrupt page, the commit fails but ends the transaction.
+        defer { isInTransaction = connection.isInTransaction }
+        try mapErrors { () throws(SQLiteError) in try end.run() }
+    }
+
+    /// Runs `body` in one read transaction.
+    func withSnapshot<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+        // An offline tool's connection may hold a transaction from the start.
+        if connection.isInTransaction { return try body() }
+        try beginRead()
+        let value: Value
+        do throws(StorageError) { value = try body() } catch {
+            try? endRead()
+            throw error
+        }
+        try endRead()
+        return value
+    }
+
+    package func node(at path: TreePath) throws(StorageError) -> TreeNode? {
+        guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return nil }
+        return try mapErrors { () throws(SQLiteError) in
+            try selectNode.bind(1, text: path.bytes[..<slash])
+            try selectNode.bind(2, text: path.bytes[(slash + 1)...])
+            guard try selectNode.step() else { return nil }
+            defer { selectNode.reset() }
+            return try node(selectNode, 0)
+        }
+    }
+
+    /// Up to `count` paths after `path`, ordered by parent and name. An empty path starts at the beginning.
+    func paths(after path: [UInt8], count: Int) throws(StorageError) -> [[UInt8]] {
+        let slash = path.lastIndex(of: UInt8(ascii: "/")) ?? path.startIndex
+        return try mapErrors { () throws(SQLiteError) in
+            try selectPathsAfter.bind(1, text: path[..<slash])
+            try selectPathsAfter.bind(2, text: path[slash...].dropFirst())
+            try selectPathsAfter.bind(3, Int64(count))
+            defer { selectPathsAfter.reset() }
+            var paths: [[UInt8]] = []
+            while try selectPathsAfter.step() {
+                paths.append(selectPathsAfter.bytes(0) + [UInt8(ascii: "/")] + selectPathsAfter.bytes(1))
+            }
+            return paths
+        }
+    }
+
+    /// The children ordered by name; nil if they exceed the budget.
+    package func children(
+        of path: TreePath, within budget: inout ListingBudget
+    ) throws(StorageError) -> [(path: TreePath, node: TreeNode)]? {
+        var children: [(path: TreePath, node: TreeNode)] = []
+        var (remaining, isWithin) = (budget, true)
+        try visitChildren(of: path) { child, node in
+            isWithin = remaining.charge(child, node)
+            if isWithin { children.append((child, node)) }
+            return isWithin
+        }
+        budget = remaining
+        return isWithin ? children : nil
+    }
+
+    /// Visits the children in name order until `body` returns false.
+    func visitChildren(of path: TreePath, _ body: (TreePath, TreeNode) -> Bool) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in
+            try selectChildren.bind(1, text: path.bytes)
+            defer { selectChildren.reset() }
+            while try selectChildren.step() {
+                guard body(path.child(selectChildren.bytes(5)), try node(selectChildren, 0)) else { return }
+            }
+        }
+    }
+
+    /// Visits the stored node and its descendants.
+    func visitSubtree(_ path: TreePath, _ body: (TreePath, TreeNode) -> Void) throws(StorageError) {
+        if let node = try node(at: path) { body(path, node) }
+        try mapErrors { () throws(SQLiteError) in
+            let rows = try connection.prepare(
+                """
+                SELECT \(nodeColumns), parent, name FROM nodes WHERE parent = ?1
+                UNION ALL SELECT \(nodeColumns), parent, name FROM nodes WHERE parent >= ?2 AND parent < ?3
+                """)
+            defer { rows.reset() }
+            let (first, end) = StateReader.parentsBelow(path)
+            try rows.bind(1, text: path.bytes)
+            try rows.bind(2, text: first)
+            try rows.bind(3, text: end)
+            while try rows.step() { body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows, 0)) }
+        }
+    }
+
+    /// The half-open range of strings that start with the path and a slash; '0' follows '/' in ASCII.
+    static func parentsBelow(_ path: TreePath) -> (first: [UInt8], end: [UInt8]) {
+        (path.bytes + [UInt8(ascii: "/")], path.bytes + [UInt8(ascii: "0")])
+    }
+
+    /// Whether any direct child satisfies `exists`. Stops at the first match.
+    func hasChild(of path: TreePath, _ exists: (TreePath) throws(StorageError) -> Bool) throws(StorageError) -> Bool {
+        try mapErrors { () throws(SQLiteError) in try selectChildNames.bind(1, text: path.bytes) }
+        defer { selectChildNames.reset() }
+        while try mapErrors({ () throws(SQLiteError) in try selectChildNames.step() }) {
+            if try exists(path.child(selectChildNames.bytes(0))) { return true }
+        }
+        return false
+    }
+
+    /// The nodes that expire in the closed interval, in no particular order.
+    func due(from start: Int64, to end: Int64) throws(StorageError) -> [(path: TreePath, expiration: Int64)] {
+        try mapErrors { () throws(SQLiteError) in
+            try selectDue.bind(1, start)
+            try selectDue.bind(2, end)
+            var due: [(path: TreePath, expiration: Int64)] = []
+            while try selectDue.step() {
+                due.append((TreePath(clean: selectDue.bytes(1)).child(selectDue.bytes(2)), selectDue.integer(0)))
+            }
+            return due
+        }
+    }
+
+    package func earliestExpiration(from start: Int64 = .min) throws(StorageError) -> Int64? {
+        try mapErrors { () throws(SQLiteError) in
+            try selectNextDue.bind(1, start)
+            defer { selectNextDue.reset() }
+            return try selectNextDue.step() ? selectNextDue.optionalInteger(0) : nil
+        }
+    }
+
+    /// The `number`th expiration at or after `start`, counting from 1; nil if there are fewer.
+    func expiration(number: Int, from start: Int64) throws(StorageError) -> Int64? {
+        try mapErrors { () throws(SQLiteError) in
+            try selectNthDue.bind(1, start)
+            try selectNthDue.bind(2, Int64(number - 1))
+            defer { selectNthDue.reset() }
+            return try selectNthDue.step() ? selectNthDue.integer(0) : nil
+        }
+    }
+
+    /// Visits stored events from `index` on, in order, until `body` returns false.
+    package func events(from index: UInt64, _ body: (Event) -> Bool) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in
+            try selectEventsFrom.bind(1, Int64(clamping: index))
+            defer { selectEventsFrom.reset() }
+            while try selectEventsFrom.step() {
+                // `event` would decode missing values as empty.
+                if selectEventsFrom.isNull(4) || !selectEventsFrom.isNull(7) && selectEventsFrom.isNull(8) {
+                    throw ValueLog.missingValueError(connection.path)
+                }
+                guard let event = StateReader.event(selectEventsFrom) else {
+                    throw SQLiteError(
+                        extendedCode: 11, message: "unknown action in event \(selectEventsFrom.integer(0))",
+                        file: connection.path,
+                        sql: "table events")
+                }
+                if !body(event) { return }
+            }
+        }
+    }
+
+    /// Visits each event's `historyBytes`, newest first, until `body` returns false.
+    func eventSizes(_ body: (Int) -> Bool) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in
+            let rows = try connection.prepare(
+                """
+                SELECT length(CAST(path AS BLOB)) + ifnull(length(CAST(\(ValueLog.expression("value")) AS BLOB)), 0)
+                    + ifnull(length(CAST(\(ValueLog.expression("previous_value")) AS BLOB)), 0)
+                FROM events ORDER BY "index" DESC
+                """)
+            defer { rows.reset() }
+            while try rows.step() { if !body(Int(clamping: rows.integer(0)) + Event.historyOverheadBytes) { return } }
+        }
+    }
+
+    /// The index of the oldest stored event; nil if there is none.
+    package func oldestEvent() throws(StorageError) -> UInt64? {
+        try mapErrors { () throws(SQLiteError) in
+            try connection.integer("SELECT min(\"index\") FROM events").map { UInt64(clamping: $0) }
+        }
+    }
+
+    /// Visits every node, ordered by parent and name, until `body` returns false.
+    package func visitAllNodes(_ body: (TreePath, TreeNode) throws(StorageError) -> Bool) throws(StorageError) {
+        let rows = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare("SELECT \(nodeColumns), parent, name FROM nodes ORDER BY parent, name")
+        }
+        defer { rows.reset() }
+        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
+            let path = TreePath(clean: rows.bytes(5)).child(rows.bytes(6))
+            let node = try mapErrors { () throws(SQLiteError) -> TreeNode in try self.node(rows, 0) }
+            guard try body(path, node) else { return }
+        }
+    }
+
+    /// Selects the first and last index in `events`, or zeros if it is empty. Costs two B-tree descents.
+    static let eventRangeSQL =
+        #"SELECT ifnull((SELECT min("index") FROM events), 0), ifnull((SELECT max("index") FROM events), 0)"#
+
+    /// Reads the `state` row. Throws if the state checksum does not match; see `StateChecksum`.
+    package func state() throws(StorageError) -> StateMetadata {
+        try withStateRow { (state, row) throws(StorageError) in
+            if !row.isNull(6) { try requireChecksum(of: state, row, leases: try leases()) }
+            return state
+        }
+    }
+
+    /// Like `state`, and returns the leases that the checksum covers.
+    ///
+    /// - Parameter known: Saves reading the leases. They are still compared with the checksum.
+    func stateAndLeases(_ known: StoredLeases? = nil) throws(StorageError) -> (state: StateMetadata, leases: StoredLeases) {
+        try withStateRow { (state, row) throws(StorageError) in
+            let leases = if let known { known } else { try leases() }
+            if !row.isNull(6) { try requireChecksum(of: state, row, leases: leases) }
+            return (state, leases)
+        }
+    }
+
+    /// Reads the `state` row of a running server's file, whose checksum was verified at start-up. Unlike `state`, this does not
+    /// read every lease.
+    package func runningState() throws(StorageError) -> StateMetadata { try withStateRow { state, _ in state } }
+
+    func leases() throws(StorageError) -> StoredLeases {
+        try mapErrors { () throws(SQLiteError) in try StoredLeases(connection) }
+    }
+
+    /// The granted seconds by lease ID.
+    package func leaseTTLs() throws(StorageError) -> [Int64: Int64] {
+        try mapErrors { () throws(SQLiteError) in try mvcc.leases() }
+    }
+
+    private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value) throws(StorageError)
+        -> Value
+    {
+        let row = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare(
+                """
+                SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
+                    ends.*, revision, compacted, change, skipped_from, skipped_until, ttl_clock_offset,
+                    forget_entry, forget_up_to, clock_steps
+                FROM state, (\(StateReader.eventRangeSQL)) AS ends
+                """)
+        }
+        guard try mapErrors({ () throws(SQLiteError) in try row.step() }), row.integer(0) >= 0, row.integer(1) >= 0,
+            row.integer(3) >= 0, let hash = StateHash(hex: row.text(4)), row.integer(12) >= 0, row.integer(12) <= row.integer(13),
+            row.integer(13) <= max(0, row.integer(9)), row.integer(16) <= row.integer(15), row.integer(15) <= row.integer(0)
+        else {
+            throw .corrupted(file: connection.path, location: "table state", reason: "it is empty, or a value is out of range")
+        }
+        // Reset only at the end: the open statement keeps the following reads in the same snapshot.
+        defer { row.reset() }
+        var state = StateMetadata(
+            applied: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))),
+            time: row.integer(2), keysIndex: UInt64(row.integer(3)), hash: hash, clusterVersion: row.text(5))
+        state.revisions = MVCCCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
+        state.revisions.skipped = row.integer(12)..<row.integer(13)
+        (state.ttlClockOffset, state.clockSteps) = (row.integer(14), row.integer(17))
+        state.forgetting = Forgetting(entry: UInt64(clamping: row.integer(15)), upTo: UInt64(clamping: row.integer(16)))
+        return try body(state, row)
+    }
+
+    private func requireChecksum(of state: StateMetadata, _ row: Statement, leases: StoredLeases) throws(StorageError) {
+        let stored = row.integer(6)
+        let found = StateChecksum(try members(), try access()).value(
+            state, events: (row.integer(7), row.integer(8)), leases: leases.checksum)
+        guard stored == Int64(found) else {
+            throw .corrupted(
+                file: connection.path, location: "table state, checksum",
+                reason:
+                    "the stored checksum is \(stored), but tables state, members and events give \(found), so they are from different transactions; "
+                    + StorageError.corruptionRemedy)
+        }
+    }
+
+    /// `Timeline.number`.
+    package func timeline() throws(StorageError) -> UInt32 {
+        UInt32(
+            clamping: try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT timeline FROM state") } ?? 0)
+    }
+
+    /// Ordered by id.
+    package func members() throws(StorageError) -> [Member] {
+        let rows = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare("SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
+        }
+        defer { rows.reset() }
+        var members: [Member] = []
+        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
+            guard let id = MemberID(hex: rows.text(0)) else {
+                throw .corrupted(
+                    file: connection.path, location: "table members", reason: "id \(rows.text(0)) is not hexadecimal")
+            }
+            var member = Member(
+                id: id, name: rows.text(1), peerURLs: rows.text(2).split(separator: ",").map(String.init),
+                clientURLs: rows.text(3).split(separator: ",").map(String.init), isLearner: rows.integer(4) != 0,
+                isRemoved: rows.integer(5) != 0)
+            member.alarms = rows.text(6).split(separator: ",").compactMap { Member.Alarm(rawValue: String($0)) }
+            members.append(member)
+        }
+        return members.sorted { $0.id < $1.id }
+    }
+
+    /// The v2 and v3 auth state.
+    package func access() throws(StorageError) -> V2AuthStore {
+        try mapErrors { () throws(SQLiteError) in
+            var access = try V2AuthTables.read(from: connection)
+            access.v3 = try V3AuthTables.read(from: connection)
+            return access
+        }
+    }
+
+    /// The voters and learners at the applied position.
+    package func configuration() throws(StorageError) -> Configuration { MembershipRules.configuration(of: try members()) }
+
+    /// The first row of a query as integers; empty if there is no row.
+    package func integers(_ sql: String, columns: Int32) throws(StorageError) -> [Int64] {
+        try mapErrors { () throws(SQLiteError) in
+            let row = try connection.prepare(sql)
+            defer { row.reset() }
+            return try row.step() ? (0..<columns).map { row.integer($0) } : []
+        }
+    }
+
+    /// Decodes `nodeColumns`, starting at column `first`.
+    func node(_ row: Statement, _ first: Int32) throws(SQLiteError) -> TreeNode {
+        if row.isNull(first + 1) {
+            throw ValueLog.missingValueError(connection.path)
+        }
+        return TreeNode(
+            isDirectory: row.integer(first) != 0, value: row.bytes(first + 1),
+            created: UInt64(bitPattern: row.integer(first + 2)), modified: UInt64(bitPattern: row.integer(first + 3)),
+            expiration: row.optionalInteger(first + 4))
+    }
+
+    private static func event(_ row: Statement) -> Event? {
+        guard let raw = UInt8(exactly: row.integer(1)), let action = Event.Action(rawValue: raw) else { return nil }
+        let index = UInt64(bitPattern: row.integer(0))
+        let node = TreeNode(
+            isDirectory: row.integer(3) != 0, value: row.bytes(4), created: UInt64(bitPattern: row.integer(5)),
+            modified: index, expiration: row.optionalInteger(6))
+        let previous =
+            row.isNull(7)
+            ? nil
+            : TreeNode(
+                isDirectory: row.integer(7) != 0, value: row.bytes(8), created: UInt64(bitPattern: row.integer(9)),
+                modified: UInt64(bitPattern: row.integer(10)), expiration: row.optionalInteger(11))
+        return Event(
+            action, index: index, path: TreePath(clean: row.bytes(2)), node: node, previous: previous,
+            time: row.integer(12), isRefresh: row.integer(13) != 0)
+    }
+}

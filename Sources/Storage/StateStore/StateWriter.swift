@@ -1,0 +1,429 @@
+import Auth
+import Codec
+import Members
+import Raft
+import SQLite
+import StorageFiles
+import V2Store
+
+/// The write side of the state database: one transaction per write buffer, and checkpoints.
+///
+/// Confined to the thread that owns it. A commit needs no fsync, because the Raft log has all changes. Only a complete checkpoint
+/// makes the state durable, and the log may be compacted only up to that position.
+package final class StateWriter {
+    package let connection: Connection
+    private let frames: FrameCounter
+    /// The metadata of the last commit.
+    package private(set) var state: StateMetadata
+    /// The position that survives a power loss, not only a process crash.
+    package internal(set) var durable: LogPosition
+    /// The size of all pages and of the free ones, as last measured by `vacuumStep`.
+    package internal(set) var bytes = 0
+    package internal(set) var bytesFree = 0
+    /// The most free space that is kept for reuse, however large the file is.
+    let maxSpareBytes = FileSystem.simulated == nil ? Failpoint.limit("ETCLITE_TREE_SPARE_BYTES", otherwise: 1 << 30) : 16 * 4096
+    /// Receives each buffer before it is written. The state machine must be recording.
+    package var history: HistoryWriter? { didSet { updateHistory() } }
+    let stored: StateReader
+    package let historyEvents: Int
+    private var checksum: StateChecksum
+    private var backlog = CheckpointBacklog()
+    /// Changed by `setBudget`.
+    package internal(set) var budget = SpaceBudget.unlimited
+    /// The frame at which a reader blocked the last checkpoint.
+    private var blockedAtFrame: Int?
+    /// The earlier states of the main file that transfers are reading.
+    let frozen = FrozenStates()
+    /// As last committed; needed to compute `StateChecksum`.
+    private var members: [Member]
+    private var access: V2AuthStore
+    private var leasesChecksum: UInt64
+    /// Read when the file was opened, and kept for `takeLeases` until the first flush.
+    private var openedLeases: StoredLeases?
+
+    private let mvcc: MVCCWriter
+    private var sweep: RevisionSweep
+    private var values: ValueLog
+    private let insert: RowInserter
+    private let upsert: RowInserter
+    private let delete: Statement
+    private let deleteSubtree: Statement
+    private let insertEvent: Statement
+    private let trimEvents: Statement
+    private let selectEventRange: Statement
+    private let saveState: Statement
+
+    /// The WAL size at which a checkpoint is due. A page that changes repeatedly in between is copied only once.
+    private static let checkpointFrames = Failpoint.limit("ETCLITE_TREE_CHECKPOINT_BYTES", otherwise: 32 << 20) / 4096
+    private var checkpointFrames: Int { min(StateWriter.checkpointFrames, budget.walBytes / 4096) }
+
+    /// Opens the file, creating or migrating it as needed.
+    ///
+    /// - Parameters:
+    ///   - wal: The result of `WALFile.inspect`, if the caller has one. An intact WAL is then checkpointed only by
+    ///     `checkpointIfDue`, so that start-up need not wait.
+    ///   - willVerify: Called before the whole file is read.
+    package convenience init(
+        _ path: String, historyEvents: Int, wal: WALFile.Verdict? = nil, willVerify: (Doubt) -> Void = { _ in }
+    ) throws(StorageError) {
+        let verdict = if let wal { wal } else { try WALFile.inspect(path + "-wal", afterPowerLoss: false) }
+        var probe: Connection?
+        defer { probe?.close() }
+        if let doubt = StateWriter.findDoubt(about: path, wal: verdict, probe: &probe) {
+            willVerify(doubt)
+            try StateWriter.verify(path)
+        }
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
+        do {
+            try Migrator.requireKnown(connection, Schema.state)
+            try StateWriter.seal(connection)
+            _ = try Migrator.migrate(connection, Schema.state)
+            // Check before reading any table: a malicious view substituted for it would run.
+            try Schema.require(connection, Schema.state)
+            // Not only for a new file: a crash may have occurred between the migration and this insert.
+            try connection.execute(
+                """
+                INSERT INTO state(only, applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, history_events)
+                SELECT 1, 0, 0, 0, 0, '\(StateHash().hex)', '', 0
+                WHERE NOT EXISTS (SELECT 1 FROM state) AND NOT EXISTS (SELECT 1 FROM nodes)
+                    AND NOT EXISTS (SELECT 1 FROM events)
+                """)
+        } catch let error as StorageError {
+            throw error
+        } catch let error as Migrator.MigrationError {
+            throw StorageError(error)
+        } catch let error as SQLiteError {
+            throw StorageError(error)
+        } catch {
+            throw .failed("\(error)")
+        }
+        try self.init(connection, historyEvents: historyEvents, defersCheckpoint: wal?.hasOnlyCommits == true)
+        // New frames must not be followed by the valid ones that came after the damage.
+        if verdict.isCorrupted { _ = try reclaimSpace() }
+    }
+
+    package init(_ connection: Connection, historyEvents: Int, defersCheckpoint: Bool) throws(StorageError) {
+        self.connection = connection
+        self.historyEvents = historyEvents
+        func prepare(_ sql: String) throws(StorageError) -> Statement {
+            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+        }
+        values = try mapErrors { () throws(SQLiteError) in try ValueLog(connection) }
+        mvcc = try mapErrors { () throws(SQLiteError) in try MVCCWriter(connection) }
+        sweep = try mapErrors { () throws(SQLiteError) in try RevisionSweep(connection) }
+        insert = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "nodes", columns: 8) }
+        upsert = try mapErrors { () throws(SQLiteError) in
+            try RowInserter(
+                connection, into: "nodes", columns: 8,
+                onConflict: """
+                    ON CONFLICT(parent, name) DO UPDATE SET dir = excluded.dir, value = excluded.value, created = excluded.created,
+                        modified = excluded.modified, expiration = excluded.expiration, value_index = excluded.value_index
+                    """)
+        }
+        delete = try prepare("DELETE FROM nodes WHERE parent = ? AND name = ?")
+        deleteSubtree = try prepare("DELETE FROM nodes WHERE parent = ?1 OR (parent >= ?2 AND parent < ?3)")
+        insertEvent = try prepare("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
+        trimEvents = try prepare("DELETE FROM events WHERE \"index\" < ?")
+        selectEventRange = try prepare(StateReader.eventRangeSQL)
+        saveState = try prepare(
+            """
+            UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
+                cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
+                timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?, ttl_clock_offset = ?,
+                forget_entry = ?, forget_up_to = ?, clock_steps = ?
+            """)
+        let reader = try StateReader(connection)
+        stored = reader
+        let opened = try reader.stateAndLeases()
+        (state, openedLeases, leasesChecksum) = (opened.state, opened.leases, opened.leases.checksum)
+        (members, access) = (try reader.members(), try reader.access())
+        checksum = StateChecksum(members, access)
+        frames = connection.countFrames()
+        durable = .origin
+        // Checkpoint once at start-up, so that `durable` is known.
+        guard !defersCheckpoint, FileOperations.hasSpaceToCheckpoint(at: connection.path) else { return }
+        do {
+            if try checkpoint(.passive).isComplete { durable = state.applied }
+        } catch .diskFull {} catch { throw error }
+    }
+
+    /// The leases that were read when the file was opened, so that `StateMachine` need not read them again.
+    package func takeLeases() -> StoredLeases? { openedLeases.take() }
+
+    package func checkpoint(
+        _ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0
+    ) throws(StorageError) -> Connection.Checkpoint {
+        try CheckpointMarker(of: connection.path)
+            .checkpoint(connection, mode, applied: state.applied.index, timeoutMilliseconds: timeoutMilliseconds)
+    }
+
+    /// Flushes a write buffer and its applied position in one transaction.
+    ///
+    /// - Returns: What was subtracted from the buffer's hash, for its deferred removals and tombstones.
+    @discardableResult
+    package func write(_ buffer: WriteBuffer) throws(StorageError) -> StateHash {
+        Failpoint.hit("tree.write.begin")
+        let (nextMembers, nextAccess) = (buffer.members ?? members, buffer.access ?? access)
+        let next = buffer.members == nil && buffer.access == nil ? checksum : StateChecksum(nextMembers, nextAccess)
+        // This is the only writer, so the result is the same before the transaction as inside it.
+        let removedHash = try hashRemoved(by: buffer)
+        var newState = buffer.state
+        newState.hash.subtract(removedHash)
+        let references = ValueLog.References(buffer.events, oldestEvent: buffer.oldestEvent)
+        // A buffer may be written twice, but its MVCC changes are not idempotent.
+        let isFirstTime = buffer.state.applied.index > state.applied.index
+        let changes = isFirstTime ? buffer.revisions : nil
+        try requireSpaceForBlockedCheckpoint()
+        try CheckpointMarker(of: connection.path).createIfMissing(connection)
+        if isFirstTime, buffer.recording.entries.first?.entry.index == state.applied.index.next {
+            history?.record(buffer, from: StateMark(state), to: StateMark(newState), stored: stored)
+        }
+        do {
+            try connection.transaction { () throws(SQLiteError) in
+                for path in buffer.cleared { try clear(path, references) }
+                try putNodes(of: buffer, isFirstTime: isFirstTime, references)
+                for event in buffer.events where event.index >= buffer.oldestEvent { try put(event, references) }
+                if buffer.oldestEvent > 0 {
+                    try values.trim(before: buffer.oldestEvent)
+                    try trimEvents.bind(1, Int64(clamping: buffer.oldestEvent))
+                    try trimEvents.run()
+                }
+                if let members = buffer.members { try put(members) }
+                if let access = buffer.access {
+                    try V2AuthTables.write(access, into: connection)
+                    try V3AuthTables.write(access.v3, into: connection)
+                }
+                if let changes { try mvcc.write(changes) }
+                try saveState.bind(12, buffer.timeline.map { Int64($0) })
+                try put(newState, next, leases: changes?.leasesChecksum ?? leasesChecksum)
+                Failpoint.hit("tree.write.before-commit")
+            }
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        Failpoint.hit("tree.write.after-commit")
+        (state, checksum, members, access) = (newState, next, nextMembers, nextAccess)
+        (leasesChecksum, openedLeases) = (changes?.leasesChecksum ?? leasesChecksum, nil)
+        updateHistory()
+        return removedHash
+    }
+
+    /// Deletes one batch of compacted MVCC rows in its own transaction. The total cost depends on the changes since the last
+    /// compaction, not on the number of keys.
+    ///
+    /// - Parameters:
+    ///   - revision: Caps the compaction revision, because a reader still needs the history from there on.
+    ///   - maxChanges: The number of changes to scan, and of rows to delete.
+    ///   - shouldStop: Ends the step earlier. A change takes microseconds in the cache, and milliseconds on a cold disk.
+    /// - Returns: False if nothing is left to do.
+    package func compactStep(upTo revision: Int64 = .max, maxChanges: Int = 2000, shouldStop: () -> Bool = { false })
+        throws(StorageError) -> Bool
+    {
+        let compacted = min(state.revisions.compacted, revision)
+        if isCompacted(upTo: compacted) { return false }
+        try requireSpaceForBlockedCheckpoint()
+        do {
+            var next = sweep
+            try connection.transaction { () throws(SQLiteError) in
+                try next.step(upTo: compacted, maxRows: maxChanges, shouldStop: shouldStop)
+                Failpoint.hit("tree.compact.before-commit")
+            }
+            sweep = next
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        return !isCompacted(upTo: compacted)
+    }
+
+    /// Whether `compactStep` has deleted all rows for a compaction at `revision`.
+    package func isCompacted(upTo revision: Int64) -> Bool { sweep.revision >= revision }
+
+    /// The rows that `compactStep` has deleted since the file was opened.
+    package var compactedRows: Int { sweep.deletedRows }
+
+    private func hashRemoved(by buffer: WriteBuffer) throws(StorageError) -> StateHash {
+        var hash = StateHash()
+        if let revisions = buffer.revisions, !revisions.tombstones.isEmpty {
+            guard buffer.state.applied.index > state.applied.index else {
+                // The buffer is written again, and the rows are gone.
+                hash = buffer.state.hash
+                hash.subtract(state.hash)
+                return hash
+            }
+            hash = try revisions.hashOfTombstones(stored: stored)
+        }
+        for removal in buffer.deferredRemovals {
+            try stored.visitSubtree(removal.path) { path, node in if removal.includes(path) { hash.add(path, node) } }
+        }
+        return hash
+    }
+
+    /// Runs a checkpoint if one is due or `force` is set. Returns true if it was complete, which advances `durable`.
+    package func checkpointIfDue(force: Bool = false) throws(StorageError) -> Bool {
+        guard backlog.isDue(frames.frames, wal: connection.walEnd?.position, every: checkpointFrames) || force else {
+            return false
+        }
+        Failpoint.hit("tree.checkpoint.begin")
+        // The server's own readers are brief, so wait for them, and the next commit restarts the WAL. A reader that also blocked
+        // the previous checkpoint is not one of them.
+        let first = try checkpoint(.passive)
+        let isSameReader = !first.isComplete && first.copied == blockedAtFrame
+        let result = isSameReader ? first : try checkpoint(.restart, timeoutMilliseconds: 50)
+        recordCheckpoint(result)
+        Failpoint.hit("tree.checkpoint.end")
+        return result.isComplete
+    }
+
+    func recordCheckpoint(_ result: Connection.Checkpoint) {
+        blockedAtFrame = result.isComplete ? nil : result.copied
+        backlog.recordAttempt(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
+        if result.isComplete { durable = state.applied }
+    }
+
+    /// The size of the WAL while readers block its checkpoints; otherwise 0.
+    package var blockedWALBytes: Int { backlog.blockedBytes(frames.frames, frameBytes: 4120) }
+
+    /// Closes the database without writing to it, because its files were removed or replaced.
+    package func closeWithoutWriting() {
+        thaw(because: "the member has closed its state database; try again")
+        connection.close()
+    }
+
+    /// Frees the page cache, which is useful only during consecutive flushes.
+    package func releaseCacheMemory() { connection.releaseCacheMemory() }
+
+    /// Checkpoints and closes the database. On a full disk, the data stays in the WAL.
+    package func close() throws(StorageError) {
+        thaw(because: "the member has closed its state database; try again")
+        do {
+            let result = try checkpoint(.truncate, timeoutMilliseconds: 200)
+            if result.isComplete, result.frames == 0 { try CheckpointMarker(of: connection.path).remove() }
+        } catch .diskFull {} catch { throw error }
+        connection.close()
+    }
+
+    // MARK: Rows
+
+    private func clear(_ path: TreePath, _ references: ValueLog.References) throws(SQLiteError) {
+        try values.clear(path, references)
+        try remove(path, references)
+        let (first, end) = StateReader.parentsBelow(path)
+        try deleteSubtree.bind(1, text: path.bytes)
+        try deleteSubtree.bind(2, text: first)
+        try deleteSubtree.bind(3, text: end)
+        try deleteSubtree.run()
+    }
+
+    private func remove(_ path: TreePath, _ references: ValueLog.References) throws(SQLiteError) {
+        guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
+        let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
+        _ = try values.put(nil, parent: parent, name: name, references)
+        try delete.bind(1, text: parent)
+        try delete.bind(2, text: name)
+        try delete.run()
+    }
+
+    /// Writes each path once, so that no lookup can miss a row that is bound but not yet inserted. For a node known to be new,
+    /// the lookup of the old value is skipped, and a plain insert suffices, which needs no statement journal.
+    private func putNodes(of buffer: WriteBuffer, isFirstTime: Bool, _ references: ValueLog.References) throws(SQLiteError) {
+        let (changes, newest) = (buffer.changes, buffer.lastChanges.indexes)
+        func isNew(_ positions: LastChanges.Indexes) -> Bool { isFirstTime && changes[positions.first].isNew }
+        let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
+        let new = rows.count(where: isNew)
+        insert.expect(new)
+        upsert.expect(rows.count - new)
+        for positions in newest {
+            let path = changes[positions.last].path
+            if let node = changes[positions.last].node {
+                try put(node, at: path, isNew: isNew(positions), references)
+            } else {
+                try remove(path, references)
+            }
+        }
+        precondition(insert.isDone && upsert.isDone, "state: all nodes must be written")
+    }
+
+    private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ references: ValueLog.References) throws(SQLiteError) {
+        guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
+        let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
+        let valueIndex = try isNew ? values.put(new: node) : values.put(node, parent: parent, name: name, references)
+        let inserter = isNew ? insert : upsert
+        let (row, before) = inserter.next()
+        try row.bind(before + 1, text: parent)
+        try row.bind(before + 2, text: name)
+        try row.bind(before + 3, node.isDirectory ? 1 : 0)
+        try row.bind(before + 4, text: valueIndex == nil ? node.value : [])
+        try row.bind(before + 5, Int64(bitPattern: node.created))
+        try row.bind(before + 6, Int64(bitPattern: node.modified))
+        try row.bind(before + 7, node.expiration)
+        try row.bind(before + 8, valueIndex)
+        try inserter.insert()
+    }
+
+    private func put(_ event: Event, _ references: ValueLog.References) throws(SQLiteError) {
+        let indexes = try values.put(event, references)
+        try insertEvent.bind(1, Int64(bitPattern: event.index))
+        try insertEvent.bind(2, Int64(event.action.rawValue))
+        try insertEvent.bind(3, text: event.path.bytes)
+        try insertEvent.bind(4, event.node.isDirectory ? 1 : 0)
+        try insertEvent.bind(5, text: indexes.value == nil ? event.node.value : [])
+        try insertEvent.bind(6, Int64(bitPattern: event.node.created))
+        try insertEvent.bind(7, event.node.expiration)
+        if let previous = event.previous {
+            try insertEvent.bind(8, previous.isDirectory ? 1 : 0)
+            try insertEvent.bind(9, text: indexes.previous == nil ? previous.value : [])
+            try insertEvent.bind(10, Int64(bitPattern: previous.created))
+            try insertEvent.bind(11, Int64(bitPattern: previous.modified))
+            try insertEvent.bind(12, previous.expiration)
+        } else {
+            for position in Int32(8)...12 { try insertEvent.bindNull(position) }
+        }
+        try insertEvent.bind(13, event.time)
+        try insertEvent.bind(14, event.isRefresh ? 1 : 0)
+        try insertEvent.bind(15, indexes.value)
+        try insertEvent.bind(16, indexes.previous)
+        try insertEvent.run()
+    }
+
+    private func put(_ members: [Member]) throws(SQLiteError) {
+        try connection.execute("DELETE FROM members")
+        let row = try connection.prepare("INSERT INTO members VALUES (?, ?, ?, ?, ?, ?, ?)")
+        for member in members {
+            try row.bind(1, text: member.id.description)
+            try row.bind(2, text: member.name)
+            try row.bind(3, text: member.peerURLs.joined(separator: ","))
+            try row.bind(4, text: member.clientURLs.joined(separator: ","))
+            try row.bind(5, member.isLearner ? 1 : 0)
+            try row.bind(6, member.isRemoved ? 1 : 0)
+            try row.bind(7, text: member.alarms.map(\.rawValue).joined(separator: ","))
+            try row.run()
+        }
+    }
+
+    /// Must be the transaction's last write, because the checksum covers the others.
+    private func put(_ state: StateMetadata, _ checksum: StateChecksum, leases: UInt64) throws(SQLiteError) {
+        try saveState.bind(1, Int64(bitPattern: state.applied.index.value))
+        try saveState.bind(2, Int64(bitPattern: state.applied.term.value))
+        try saveState.bind(3, state.time)
+        try saveState.bind(4, Int64(bitPattern: state.keysIndex))
+        try saveState.bind(5, text: state.hash.hex)
+        try saveState.bind(6, text: state.clusterVersion)
+        try saveState.bind(7, Int64(historyEvents))
+        let events =
+            try selectEventRange.step() ? (first: selectEventRange.integer(0), last: selectEventRange.integer(1)) : (0, 0)
+        selectEventRange.reset()
+        try saveState.bind(8, Int64(checksum.value(state, events: events, leases: leases)))
+        try saveState.bind(9, state.revisions.current)
+        try saveState.bind(10, state.revisions.compacted)
+        try saveState.bind(11, state.revisions.change)
+        try saveState.bind(13, state.revisions.skipped.lowerBound)
+        try saveState.bind(14, state.revisions.skipped.upperBound)
+        try saveState.bind(15, state.ttlClockOffset)
+        try saveState.bind(16, Int64(clamping: state.forgetting.entry))
+        try saveState.bind(17, Int64(clamping: state.forgetting.upTo))
+        try saveState.bind(18, state.clockSteps)
+        try saveState.run()
+    }
+}

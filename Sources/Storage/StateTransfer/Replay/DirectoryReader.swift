@@ -1,0 +1,137 @@
+import Codec
+import Raft
+import RaftLog
+import SQLite
+import StateStore
+import StorageFiles
+import V2Store
+
+/// A data directory opened read-only. A server may be running on it.
+///
+/// Each database is read from its own snapshot. The state database is opened first, so its applied position lies within the log
+/// unless a server compacted five thousand entries in between.
+package final class DirectoryReader {
+    package let directory: DataDirectory
+    package let log: LogContents
+    /// The last entry. The checksum chain of the final entries has been verified.
+    package let tail: ChainLink
+    /// The last entry that is known to be committed. No later entry may be applied.
+    package let committed: Index
+    /// The stored state; an empty one if `tree.db` is missing and the log was never compacted.
+    package let stateReader: StateReader
+    /// False when `tree.db` is missing.
+    package let hasStateDatabase: Bool
+    package let historyEvents: Int
+    let logConnection: Connection
+    let stateConnection: Connection
+
+    package convenience init(_ directory: DataDirectory) throws(StorageError) {
+        let connection =
+            FileOperations.kind(directory.stateDatabase) == nil
+            ? nil : try directory.openReadOnly(directory.stateDatabase, Schema.state)
+        let endMarker = directory.logEndMarker
+        try self.init(directory, stateConnection: connection, logConnection: DirectoryReader.openLog(directory))
+        try LogEndMarker.require(endMarker, isReachedBy: log)
+    }
+
+    /// `stateConnection` is nil if the state database is missing or must not be used.
+    package init(_ directory: DataDirectory, stateConnection: Connection?, logConnection: Connection) throws(StorageError) {
+        self.directory = directory
+        self.logConnection = logConnection
+        log = try LogContents(logConnection)
+        tail = try log.verifiedTail(rows: LogStore.quickCheckRows)
+        try log.requireHardState(consistentWith: tail)
+        if let plan = try log.pendingInstallation() {
+            throw .rejected(
+                "\(directory.path): a snapshot at entry \(plan.position.index) was being installed when the server crashed; "
+                    + "start the server once to finish the installation")
+        }
+        hasStateDatabase = stateConnection != nil
+        if let stateConnection {
+            self.stateConnection = stateConnection
+            stateReader = try StateReader(stateConnection)
+        } else {
+            guard log.compactionPoint == .origin else {
+                throw .corrupted(
+                    file: directory.stateDatabase, location: "the file",
+                    reason: "it is missing, and the log is compacted up to entry \(log.compactionPoint.position.index)")
+            }
+            let empty = try StateWriter(":memory:", historyEvents: StateReader.defaultHistoryEvents)
+            self.stateConnection = empty.connection
+            stateReader = try empty.reader()
+        }
+        let stored = try StoredState(stateReader)
+        historyEvents = stored.historyEvents
+        try Verification.compare(
+            applied: stored.state.applied, compactionPoint: log.compactionPoint.position, tail: tail.position,
+            file: directory.stateDatabase, log: log)
+        committed = try log.knownCommitIndex(stored: stored)
+    }
+
+    static func openLog(_ directory: DataDirectory) throws(StorageError) -> Connection {
+        // While a server writes, the end of the WAL changes, and the shared WAL index determines what is committed.
+        if case .unlocked = directory.lockHolder {
+            let wal = directory.log + "-wal"
+            if FileOperations.kind(wal) != nil {
+                try FileOperations.requireFile(wal, followLinks: false)
+                if case .corrupted(let location, let reason) = try WALFile.inspect(wal) {
+                    throw .corrupted(file: wal, location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
+                }
+            }
+        }
+        return try directory.openReadOnly(directory.log, Schema.log)
+    }
+
+    package var uncommittedTail: UncommittedTail? { UncommittedTail(committed: committed, last: tail.position.index) }
+
+    /// The stored state, with the entries that are known to be committed applied in memory.
+    package func currentState(_ progress: ProgressReport? = nil) throws(StorageError) -> StateMachine {
+        let stateMachine = try StateMachine(reader: stateReader, historyEvents: historyEvents)
+        try LogReplay.run(log, stateMachine, upTo: committed, progress: progress)
+        return stateMachine
+    }
+
+    /// The time of the newest entry, in nanoseconds since 1970 UTC; nil if no entry in the log has one.
+    package func newestTime() throws(StorageError) -> Int64? {
+        try mapErrors { () throws(SQLiteError) in
+            try logConnection.integer("SELECT time FROM log WHERE time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+        }
+    }
+
+    /// The number of entries in the log.
+    package var entryCount: UInt64 {
+        tail.position.index.value - min(log.compactionPoint.position.index.value, tail.position.index.value)
+    }
+
+    /// The number of the latest migration in each file.
+    package func schemas() throws(StorageError) -> (log: Int, tree: Int) {
+        try mapErrors { () throws(SQLiteError) in
+            (try Migrator.version(of: logConnection), try Migrator.version(of: stateConnection))
+        }
+    }
+}
+
+extension DirectoryReader {
+    /// Opens only the log, regardless of the condition of the state database.
+    package static func logOnly(_ directory: DataDirectory) throws(StorageError) -> LogContents {
+        let endMarker = directory.logEndMarker
+        let log = try LogContents(openLog(directory))
+        try log.requireHardState(consistentWith: log.verifiedTail(rows: LogStore.quickCheckRows))
+        try LogEndMarker.require(endMarker, isReachedBy: log)
+        return log
+    }
+
+    /// Reads only the position and configuration of the state database, without opening the log.
+    package static func storedState(_ directory: DataDirectory) throws(StorageError) -> StoredState {
+        try StoredState(StateReader(directory.openReadOnly(directory.stateDatabase, Schema.state)))
+    }
+}
+
+extension LogContents {
+    /// Throws unless the log has every entry after `state`.
+    package func requireCoverage(of state: StateMetadata, file: String) throws(StorageError) {
+        try Verification.compare(
+            applied: state.applied, compactionPoint: compactionPoint.position, tail: verifiedTail(rows: 1).position, file: file,
+            log: self)
+    }
+}

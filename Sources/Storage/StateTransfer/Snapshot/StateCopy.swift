@@ -1,0 +1,79 @@
+import Raft
+import RaftLog
+import SQLite
+import StateStore
+import StorageFiles
+import V2Store
+
+/// Creates a standalone copy of the state database, even while a server runs on the directory.
+package enum StateCopy {
+    /// Copies a consistent view of the state database from within the running server.
+    package static func make(
+        ofRunning database: String, to path: String, lock: StateFileLock, cancellation: CancellationToken
+    ) throws(StorageError) {
+        try lock.withLock { () throws(StorageError) in
+            let source = try mapErrors { () throws(SQLiteError) in try Connection(database, as: .copier) }
+            defer { source.close() }
+            source.interrupt { cancellation.isCancelled }
+            try requireFreeSpace(toCopy: try source.bytesInUse(), of: database, in: FileOperations.directoryOf(path))
+            try FileOperations.createPrivateFile(path)
+            try mapErrors { () throws(SQLiteError) in
+                // The caller syncs a file that it keeps.
+                try source.execute("PRAGMA synchronous=OFF")
+                try source.copy(to: path)
+            }
+        }
+    }
+
+    /// Fails early, because a copy that cannot finish would use up the space that concurrent writers need.
+    static func requireFreeSpace(toCopy bytes: Int, of database: String, in directory: String) throws(StorageError) {
+        guard let free = FileOperations.freeBytes(directory) else { return }
+        let needed = freeBytesNeeded(toCopy: bytes)
+        if free < needed {
+            throw .diskFull(
+                "a copy of \(database) needs \(needed >> 20) MB in \(directory), but only \(free >> 20) MB are free")
+        }
+    }
+
+    /// The Raft log and the state database's WAL grow while the copy is made and sent.
+    package static func freeBytesNeeded(toCopy bytes: Int) -> Int { bytes + min(max(bytes / 4, 8 << 20), 256 << 20) }
+
+    /// Copies a consistent view of a directory's state database, for an offline tool.
+    package static func make(of directory: DataDirectory, to path: String) throws(StorageError) {
+        try FileOperations.requireFile(directory.stateDatabase, followLinks: false)
+        let source = directory.readingProfile(directory.stateDatabase)
+        if source == .immutable {
+            try FileOperations.copy(directory.stateDatabase, to: path)
+        } else {
+            try FileOperations.createPrivateFile(path)
+            try mapErrors { () throws(SQLiteError) in
+                let connection = try Connection(directory.stateDatabase, as: .copier)
+                defer { connection.close() }
+                try connection.copy(to: path)
+            }
+        }
+        let copy = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
+        defer { copy.close() }
+        try Schema.require(copy, Schema.state)
+    }
+
+    /// Applies `log` up to `target` to the copy at `path`, then verifies it by recomputing the state hash.
+    ///
+    /// - Parameter log: Nil applies nothing.
+    /// - Returns: The resulting metadata. It may be ahead of `target` if a server kept writing during the copy.
+    package static func catchUp(
+        _ path: String, with log: LogContents?, upTo target: Index, historyEvents: Int, progress: ProgressReport?
+    ) throws(StorageError) -> StateMetadata {
+        let store = try StateWriter(path, historyEvents: historyEvents)
+        let reader = try store.reader()
+        if let log, store.state.applied.index < target {
+            try LogReplay.run(
+                log, StateMachine(reader: reader, historyEvents: historyEvents), into: store, upTo: target, progress: progress)
+        }
+        let summary = try StateSummary(reader) { progress?("verifying the state database", UInt64($0), nil) }
+        try summary.require(store.state, file: path)
+        let state = store.state
+        try store.closeAsFile()
+        return state
+    }
+}

@@ -1,0 +1,181 @@
+import Glibc
+import SQLite
+
+/// The file and directory system calls that the storage layer makes outside SQLite.
+package enum FileOperations {
+    package static func exists(_ path: String) -> Bool {
+        if let files = FileSystem.simulated { return files.stat(path) != nil }
+        return access(path, F_OK) == 0
+    }
+
+    /// Whether the path is known not to exist. Unlike `!exists`, this is false after an I/O error or a lack of permission.
+    package static func isAbsent(_ path: String) -> Bool {
+        if let files = FileSystem.simulated { return files.stat(path) == nil }
+        var status = stat()
+        return lstat(path, &status) != 0 && (errno == ENOENT || errno == ENOTDIR)
+    }
+
+    /// The size in bytes; nil if `stat` fails.
+    package static func size(_ path: String) -> Int? {
+        if let files = FileSystem.simulated { return files.stat(path)?.size }
+        var status = stat()
+        return stat(path, &status) == 0 ? Int(status.st_size) : nil
+    }
+
+    /// Nil if `stat` fails.
+    static func inode(_ path: String) -> UInt64? {
+        var status = stat()
+        return stat(path, &status) == 0 ? UInt64(status.st_ino) : nil
+    }
+
+    /// Reads up to about 4 MiB of a text file, such as those in `/proc`.
+    package static func readSystemFile(_ path: String) -> String? {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        guard descriptor >= 0 else { return nil }
+        defer { close(descriptor) }
+        var bytes: [UInt8] = []
+        var buffer = [UInt8](repeating: 0, count: 1 << 16)
+        while bytes.count < 1 << 22 {
+            let count = read(descriptor, &buffer, buffer.count)
+            guard count >= 0 else { return nil }
+            if count == 0 { break }
+            bytes += buffer[..<count]
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    package static func isDirectory(_ path: String) -> Bool {
+        if let files = FileSystem.simulated { return files.stat(path)?.kind == .directory }
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
+    }
+
+    /// Creates the directory and its missing parents with mode 0700.
+    package static func makeDirectories(_ path: String) throws(StorageError) {
+        if let files = FileSystem.simulated { return files.makeDirectory(path) }
+        var prefix = path.hasPrefix("/") ? "/" : ""
+        for part in path.split(separator: "/") {
+            prefix += (prefix.isEmpty || prefix.hasSuffix("/") ? "" : "/") + part
+            if mkdir(prefix, 0o700) != 0, errno != EEXIST {
+                throw .rejected("cannot access data directory: mkdir \(prefix): \(errorText(errno))")
+            }
+        }
+        guard isDirectory(path) else { throw .rejected("cannot access data directory: \(path) is not a directory") }
+    }
+
+    /// The bytes available to this user on the file system of `path`; nil if unknown.
+    package static func freeBytes(_ path: String) -> Int? {
+        if let files = FileSystem.simulated { return files.freeBytes(path) }
+        var status = statvfs()
+        // Some FUSE and network file systems report 0 for every size, and others the largest number.
+        guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
+        return Int(min(Double(status.f_bavail) * Double(status.f_frsize), 0x1p60))
+    }
+
+    /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the `-shm` file
+    /// of a database being opened.
+    package static func hasSpaceToCheckpoint(at path: String) -> Bool {
+        freeBytes(path).map { $0 > (size(path + "-wal") ?? 0) + 1 << 20 } ?? true
+    }
+
+    /// Gives a replacement file the owner and mode of the original, so that read access carries over. If that is not permitted,
+    /// the new file stays private to the server.
+    package static func copyPermissions(from old: String, to new: String) {
+        var status = stat()
+        guard FileSystem.simulated == nil, stat(old, &status) == 0 else { return }
+        // Change the owner first, because `chown` clears mode bits.
+        setOwner(of: new, like: status)
+        _ = chmod(new, status.st_mode & 0o7777)
+    }
+
+    /// Gives a file the owner and group of another, or only the group, as far as that is permitted.
+    ///
+    /// Makes no call that would change nothing: a service's system call filter may end the process for a `chown`.
+    static func setOwner(of path: String, like model: stat) {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return }
+        if status.st_uid != model.st_uid, chown(path, model.st_uid, model.st_gid) == 0 { return }
+        if status.st_gid != model.st_gid { _ = chown(path, uid_t.max, model.st_gid) }
+    }
+
+    /// Like `list`, but empty after an error. Only for callers that conclude nothing from a missing name.
+    package static func names(in directory: String) -> [String] { (try? list(directory)) ?? [] }
+
+    /// The sorted names in a directory; empty only if it has none or does not exist.
+    package static func list(_ directory: String) throws(StorageError) -> [String] {
+        if let files = FileSystem.simulated { return files.names(directory) }
+        func failure(_ code: Int32) -> StorageError {
+            .failed("cannot list \(directory): \(errorText(code)); check its permissions and its volume")
+        }
+        guard let handle = opendir(directory) else {
+            let code = errno
+            guard isAbsent(directory) else { throw failure(code) }
+            return []
+        }
+        defer { closedir(handle) }
+        var names: [String] = []
+        while true {
+            errno = 0
+            guard let entry = readdir(handle) else { break }
+            let name = withUnsafePointer(to: &entry.pointee.d_name) {
+                $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+            }
+            if name != ".", name != ".." { names.append(name) }
+        }
+        guard errno == 0 else { throw failure(errno) }
+        return names.sorted()
+    }
+
+    package static func remove(_ path: String) throws(StorageError) {
+        if let files = FileSystem.simulated {
+            _ = files.remove(path)
+            return
+        }
+        guard unlink(path) == 0 || errno == ENOENT else {
+            throw .failed("cannot remove \(path): \(errorText(errno))")
+        }
+    }
+
+    /// Renames, and makes the new name durable.
+    package static func rename(_ old: String, to new: String) throws(StorageError) {
+        let isDone = FileSystem.simulated?.rename(old, new) ?? (Glibc.rename(old, new) == 0)
+        guard isDone else { throw makeError("cannot rename \(old) to \(new)", errno) }
+        try synchronize(directoryOf(new))
+    }
+
+    /// Calls fsync on a file or directory. A failure is never retried.
+    ///
+    /// - Parameter isStrict: Also fails on a file system that cannot sync any directory, such as some SMB shares. That is
+    ///   acceptable for backups and archives, but not for a member's files.
+    package static func synchronize(_ path: String, isStrict: Bool = false) throws(StorageError) {
+        if let files = FileSystem.simulated {
+            guard files.synchronize(path) else { throw .failed("fsync of \(path)") }
+            return
+        }
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw .failed("cannot open \(path): \(errorText(errno))") }
+        defer { close(descriptor) }
+        if fsync(descriptor) == 0 { return }
+        let code = errno
+        if !isStrict, [EINVAL, ENOTSUP, ENOSYS].contains(code), isDirectory(path) { return }
+        throw .failed("fsync of \(path): \(errorText(code))")
+    }
+
+    /// Maps an errno to an error. Only a lack of space is transient.
+    package static func makeError(_ operation: String, _ code: Int32) -> StorageError {
+        SQLiteError.isOutOfSpace(systemError: code) ? .diskFull(operation) : .failed("\(operation): \(errorText(code))")
+    }
+
+    package static func directoryOf(_ path: String) -> String {
+        guard let slash = path.lastIndex(of: "/") else { return "." }
+        return slash == path.startIndex ? "/" : String(path[..<slash])
+    }
+
+    package static func errorText(_ code: Int32) -> String {
+        // Thread-safe in glibc since 2.32. Lowercased to match the Go messages that etcd users know.
+        String(cString: strerror(code)).lowercased()
+    }
+
+    /// What SQLite appends to the path of a database for each of its files.
+    package static let databaseSuffixes = ["", "-wal", "-shm", "-journal"]
+}

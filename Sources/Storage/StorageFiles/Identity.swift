@@ -1,0 +1,24 @@
+import Codec
+import Raft
+
+/// The member and cluster that a data directory belongs to. It never changes.
+package struct Identity: Equatable, Sendable {
+    package var member: MemberID
+    package var cluster: MemberID
+    /// A description of how the directory was created.
+    package var origin: String
+
+    package init(member: MemberID, cluster: MemberID, origin: String) {
+        self.member = member
+        self.cluster = cluster
+        self.origin = origin
+    }
+
+    /// Stored with the row, because neither the entry chain nor a page checksum covers it, and a flipped bit would change the
+    /// member's identity.
+    package var checksum: UInt32 {
+        var checksum = CRC32C()
+        for text in [member.description, cluster.description, origin] { checksum.update(Array(text.utf8) + [0]) }
+        return checksum.value
+    }
+}

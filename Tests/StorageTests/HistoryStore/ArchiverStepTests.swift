@@ -1,0 +1,232 @@
+import Codec
+import History
+import Raft
+import TestSupport
+import Testing
+
+@testable import HistoryStore
+@testable import StateStore
+@testable import StateTransfer
+@testable import StorageFiles
+
+extension RecordingMember {
+    /// Unlike `run`, leaves the segments to the archiver.
+    fileprivate func flush(upTo end: UInt64) throws {
+        while applied < end { _ = try fixture.stateMachine.apply(model.entries[Int(applied)]) }
+        try fixture.flush()
+    }
+}
+
+/// A member with an archiver whose steps and work run only when the test says so.
+private final class SteppedMember {
+    private final class Queue {
+        var work: [ArchiverWork] = []
+    }
+
+    let member: RecordingMember
+    let archive: String
+    let archiver: Archiver
+    private let queue: Queue
+    private var now: Int64 = 0
+
+    init(
+        retention: Int64 = 24 * 3600 * HistorySettings.second, recordingFrom start: UInt64 = 0, id: UInt64 = 0xab,
+        sharing shared: String? = nil, command: String? = nil
+    ) throws {
+        let identity = Identity(member: MemberID(id), cluster: Logs.identity.cluster, origin: "test")
+        let member = try RecordingMember(HistoryModel(seed: 1, count: 60), seed: 1, identity: identity)
+        if start > 0 { try member.flush(upTo: start) }
+        member.writer.endSegment()
+        for name in FileOperations.names(in: member.directory.history) {
+            try FileOperations.remove(member.directory.history + "/" + name)
+        }
+        _ = member.writer.takeProgress()
+        var settings = HistorySettings(retention: retention)
+        let (archive, queue) = (shared ?? member.directory.path + "/archive", Queue())
+        (settings.archiveDirectory, settings.archiveCommand) = (command == nil ? archive : nil, command)
+        let host = ArchiverHost(
+            start: { queue.work.append($0) },
+            runCommand: { (path, name, _) throws(StorageError) in
+                try FileOperations.makeDirectories(archive)
+                try FileOperations.copy(path, to: archive + "/" + name)
+            }, report: { _ in })
+        (self.member, self.archive, self.queue) = (member, archive, queue)
+        archiver = Archiver(
+            member.directory, settings, writer: member.writer, logEnd: Index(member.model.last), lock: StateFileLock(), host: host
+        )
+    }
+
+    /// Runs a step at the next second, and then the work that it started. Returns false if there was none.
+    @discardableResult
+    func step() -> Bool {
+        now += HistorySettings.second
+        archiver.step(at: ArchiverTime(monotonic: now, wall: now))
+        let started = queue.work
+        queue.work = []
+        for work in started { work.run() }
+        return !started.isEmpty
+    }
+
+    /// Applies the entries up to `end`, and archives them.
+    func write(upTo end: UInt64) throws {
+        try member.flush(upTo: end)
+        member.writer.endSegment()
+        for _ in 0..<100 where !step() { return }
+        Issue.record("the archiver never finishes")
+    }
+
+    /// Runs steps while the reports of `peer` arrive.
+    func hear(_ peer: SteppedMember, seconds: Int = 3, status: StateStatus = .serving) {
+        let report = StateReport(status: status, digests: [], archives: peer.archiver.mailbox.outgoing)
+        for _ in 0..<seconds {
+            archiver.mailbox.receive(report, from: peer.member.writer.identity.member)
+            step()
+        }
+    }
+
+    /// This member's files in the archive.
+    var delivered: [HistoryFile] {
+        FileOperations.names(in: archive).flatMap { [$0] + FileOperations.names(in: archive + "/" + $0) }
+            .compactMap(HistoryFile.init(name:)).filter { $0.member == member.writer.identity.member }
+    }
+
+    var segmentEnds: [UInt64] { delivered.filter { !$0.isBase }.map(\.end) }
+
+    func archived() throws -> HistoryDirectory {
+        try ArchivedTimeline(#require(Archive(archive)?.directories.first)).open()
+    }
+}
+
+@Suite("History: steps of the archiver")
+struct ArchiverStepTests {
+    @Test func suspendedArchiverShipsNothingUntilItResumes() throws {
+        let stepped = try SteppedMember()
+        try stepped.write(upTo: 20)
+        stepped.archiver.isSuspended = true
+        try stepped.write(upTo: 40)
+        #expect(try stepped.archived().windows.map(\.end.index) == [20])
+        stepped.archiver.isSuspended = false
+        try stepped.write(upTo: 60)
+        #expect(try stepped.archived().windows.map { $0.start.index...$0.end.index } == [0...60])
+    }
+
+    @Test("An archive volume that is mounted again receives what went to the mount point meanwhile")
+    func remountedArchiveHasNoGap() throws {
+        let stepped = try SteppedMember()
+        let archive = stepped.archive
+        try stepped.write(upTo: 20)
+        try FileOperations.rename(archive, to: archive + ".unmounted")
+        try FileOperations.makeDirectories(archive)
+        try stepped.write(upTo: 40)
+        try FileOperations.rename(archive, to: archive + ".hidden")
+        try FileOperations.rename(archive + ".unmounted", to: archive)
+        try stepped.write(upTo: 60)
+        #expect(try stepped.archived().restorable.map { $0.start.index...$0.end.index } == [0...60])
+    }
+
+    @Test("A base for the archive is made on the local disk, and the entries before it are archived with it")
+    func baseIsStagedLocallyAndFollowsItsSegment() throws {
+        let stepped = try SteppedMember(retention: 0, recordingFrom: 20)
+        try stepped.member.flush(upTo: 40)
+        try #require(stepped.step())
+        #expect(FileOperations.names(in: stepped.member.directory.transfer).contains { $0.hasSuffix(".next") })
+        for _ in 0..<20 { stepped.step() }
+        #expect(try stepped.archived().windows.map { $0.start.index...$0.end.index } == [20...40])
+        #expect(try stepped.archived().bases.map(\.mark.index) == [40])
+        #expect(!FileOperations.names(in: stepped.member.directory.transfer).contains { $0.hasSuffix(".next") })
+    }
+}
+
+@Suite("History: members that share an archive")
+struct SharedArchiveTests {
+    /// Both have archived the entries up to 10, and the second has closed a segment up to 25.
+    private func makePair(_ command: String? = nil, other: String? = nil) throws -> (SteppedMember, SteppedMember) {
+        let first = try SteppedMember(id: 1, command: command)
+        let second = try SteppedMember(id: 2, sharing: first.archive, command: other ?? command)
+        for member in [first, second] { try member.write(upTo: 10) }
+        second.hear(first)
+        try second.write(upTo: 25)
+        return (first, second)
+    }
+
+    @Test(arguments: [nil, "ship"])
+    func standbySkipsArchivedEntriesAndTakesOverFromSilentPeer(command: String?) throws {
+        let (first, second) = try makePair(command)
+        try first.write(upTo: 20)
+        second.hear(first)
+        #expect(second.archiver.status.destinations[0].index == 10)
+        try first.write(upTo: 30)
+        second.hear(first)
+        #expect(second.archiver.status.destinations[0].index == 25)
+        try second.write(upTo: 40)
+        #expect(second.segmentEnds == [10])
+        for _ in 0..<12 { second.step() }
+        #expect(second.segmentEnds == [10, 40])
+        #expect(second.delivered.filter(\.isBase).map(\.end) == (command == nil ? [] : [40]))
+        #expect(try second.archived().restorable.map { $0.start.index...$0.end.index } == [0...40])
+    }
+
+    @Test func standbyKeepsItsBaseSnapshotsToItself() throws {
+        let retention = 48 * HistorySettings.second
+        let first = try SteppedMember(id: 1)
+        let second = try SteppedMember(retention: retention, id: 2, sharing: first.archive)
+        for end: UInt64 in [10, 20] {
+            try first.write(upTo: end)
+            second.hear(first)
+            try second.write(upTo: end)
+        }
+        second.hear(first, seconds: 60)
+        #expect(second.archiver.status.baseIndex == 20 && second.archiver.status.destinations[0].lag == 0)
+        #expect(second.delivered.map(\.end) == [10])
+    }
+
+    @Test func memberWithAnotherCommandArchivesEverything() throws {
+        let (first, second) = try makePair("ship", other: "ship elsewhere")
+        #expect(first.segmentEnds == [10] && second.segmentEnds == [10, 25])
+    }
+
+    @Test func receiptForFileThatIsNotInTheDirectoryDoesNotCount() throws {
+        let (first, second) = try makePair()
+        try first.write(upTo: 30)
+        let directory = try #require(Archive(first.archive)?.directories.first)
+        for file in first.delivered { try FileOperations.remove(directory + "/" + file.name) }
+        second.hear(first)
+        try second.write(upTo: 40)
+        #expect(second.segmentEnds == [10, 25, 40])
+    }
+
+    @Test(arguments: ["failing", "suspended", "diverged", "hanging", "gap"])
+    func standbyArchivesWhatItsPeerCannot(fault: String) throws {
+        let (first, second) = try makePair()
+        try #require(second.segmentEnds == [10])
+        first.archiver.isSuspended = fault == "suspended"
+        if fault == "failing" {
+            try FileOperations.makeDirectories(#require(Archive(first.archive)?.directories.first) + "/log-1.partial")
+        } else if fault == "gap" {
+            first.member.writer.setLimits(HistoryWriter.Limits(flushBytes: 0))
+            try first.write(upTo: 11)
+        }
+        if fault != "hanging" { try first.write(upTo: 30) }
+        second.hear(
+            first, seconds: ["hanging", "gap"].contains(fault) ? 62 : 3, status: fault == "diverged" ? .outvoted : .serving)
+        #expect(second.segmentEnds == [10, 25] && first.segmentEnds.first == 10)
+    }
+
+    @Test(arguments: [true, false])
+    func stoppingOrForgettingStandbyDoesNotWait(isStopping: Bool) throws {
+        let (first, second) = try makePair()
+        if isStopping { second.archiver.beginShutdown() } else { second.archiver.forget(upTo: 20) { _ in } }
+        second.hear(first)
+        #expect(second.segmentEnds == [10, 25] && first.segmentEnds == [10])
+    }
+
+    @Test func onlyTheFirstDeliveryListsTheDirectory() throws {
+        let stepped = try SteppedMember()
+        try stepped.write(upTo: 10)
+        // A delivery that found this name would fail to compare it.
+        let unreadable = HistoryFile(.segment(first: 11, last: 15), member: Logs.identity.member)
+        try FileOperations.makeDirectories(#require(Archive(stepped.archive)?.directories.first) + "/" + unreadable.name)
+        try stepped.write(upTo: 20)
+        #expect(stepped.archiver.status.destinations[0].index == 20)
+    }
+}

@@ -1,0 +1,119 @@
+import MVCC
+import RaftLog
+import Repair
+import SQLite
+import StateStore
+import StorageFiles
+import TestSupport
+import Testing
+
+@Suite("The scrub")
+struct ScrubTests {
+    private func makeState(_ path: String) throws -> StateFixture {
+        let fixture = try StateFixture(path)
+        var source = CommandSource(seed: 1)
+        for _ in 0..<200 { _ = try fixture.stateMachine.apply(source.entry()) }
+        try fixture.flush()
+        return fixture
+    }
+
+    @Test func everyPageOfEveryTableAndIndexIsRead() throws {
+        let temporary = try TemporaryDirectory()
+        let path = temporary.file("tree.db")
+        try makeState(path).close()
+        let connection = try Connection(path, as: .stateWriter)
+        try connection.execute("PRAGMA incremental_vacuum")
+        try connection.checkpoint(.truncate)
+        connection.close()
+        _ = try StateCheck.run(path)
+        let original = try Files.read(path)
+        for page in 1..<original.count / 4096 {
+            var bytes = original
+            bytes[page * 4096 + 2000] ^= 1
+            let copy = temporary.file("copy-\(page).db")
+            try Files.write(bytes, to: copy)
+            let error = #expect(throws: StorageError.self, "page \(page + 1)") { try StateCheck.run(copy) }
+            #expect(error?.description.contains("the checksum of page \(page + 1) is wrong") == true)
+        }
+    }
+
+    @Test func staleFreelistIsFoundBeforeItHandsOutAPageInUse() throws {
+        let temporary = try TemporaryDirectory()
+        let path = temporary.file("tree.db")
+        try makeState(path).close()
+        func edit(_ sql: String) throws -> [UInt8] {
+            let connection = try Connection(path, as: .stateWriter)
+            try connection.execute(sql)
+            try connection.checkpoint(.truncate)
+            connection.close()
+            return try Files.read(path)
+        }
+        let earlier = try edit(
+            "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(80000); UPDATE state SET filler = NULL")
+        var bytes = try edit("UPDATE state SET filler = zeroblob(20000)")
+        try StateCheck.run(path)
+        // The header has the number of the first trunk page of the freelist at offset 32.
+        let trunk = (Int(bytes[35]) - 1) * 4096..<Int(bytes[35]) * 4096
+        bytes[trunk] = earlier[trunk]
+        try Files.write(bytes, to: path)
+        #expect(throws: StorageError.self) { try StateCheck.run(path) }
+    }
+
+    @Test func duplicateRowInTheStateDatabaseLeadsToHealing() {
+        let directory = DataDirectory(path: "/data")
+        let error = SQLiteError(extendedCode: 1555, message: "UNIQUE constraint failed", file: directory.stateDatabase)
+        #expect(StorageError(error).isDamage(toStateOf: directory))
+    }
+
+    @Test func frozenStateIsSoundWhileWritesAndCheckpointsGoOn() throws {
+        let temporary = try TemporaryDirectory()
+        let fixture = try makeState(temporary.file("tree.db"))
+        let frozen = try #require(try fixture.store.freeze(savingIn: temporary.path))
+        var source = CommandSource(seed: 2, firstIndex: 201)
+        for _ in 0..<200 { _ = try fixture.stateMachine.apply(source.entry()) }
+        try fixture.flush()
+        try #require(try fixture.store.truncateWAL())
+        try StateCheck.run(frozen, CancellationToken())
+    }
+
+    @Test(
+        "A wrong v3 row is found although its page has a valid checksum",
+        arguments: [
+            "UPDATE revisions SET value = zeroblob(500) WHERE change = 2", "UPDATE revisions SET value = x'07' WHERE change = 1",
+            "UPDATE newest SET version = 9", "DELETE FROM revisions WHERE change = 2", "DELETE FROM newest WHERE key = x'02'",
+        ])
+    func wrongV3RowIsFound(change: String) throws {
+        let temporary = try TemporaryDirectory()
+        let store = try MVCCFixture(temporary.file("tree.db"))
+        try store.apply(.operation(.put(PutRequest(key: [1], value: [1]))))
+        try store.apply(.operation(.put(PutRequest(key: [2], value: [UInt8](repeating: 2, count: 500)))))
+        try store.fixture.flush()
+        try store.fixture.close()
+        _ = try StateCheck.run(store.path)
+        let connection = try Connection(store.path, as: .stateWriter)
+        try connection.execute(change)
+        #expect(connection.changes > 0)
+        connection.close()
+        let error = #expect(throws: StorageError.self) { try StateCheck.run(store.path) }
+        #expect(error?.isCorruption == true)
+    }
+
+    @Test func logScrubFollowsCompactionAndFindsChangedEntry() throws {
+        let temporary = try TemporaryDirectory()
+        let path = temporary.file("log.db")
+        try Logs.createSmall(path)
+        let log = try LogStore(path)
+        try log.write(nil, Logs.entries(1...100))
+        var scrub = LogScrub(path)
+        #expect(try !scrub.step { _ in false })
+        _ = try log.compactStep(upTo: 30)
+        try log.write(nil, truncateFrom: 90, [])
+        #expect(try scrub.step { _ in true })
+        try log.close()
+
+        try Connection(path, as: .durableWriter).execute("UPDATE log SET value = 'x' WHERE \"index\" = 50")
+        scrub = LogScrub(path)
+        let error = #expect(throws: StorageError.self) { try scrub.step { _ in true } }
+        #expect(error?.description.contains("index 50") == true)
+    }
+}
