@@ -31,6 +31,8 @@ final class FakeStore {
     var heldLookups: [(Result<LeaseTime?, Unavailable>) -> Void]?
     /// If not nil, the reports of new watches queue here.
     var heldCreations: [() -> Void]?
+    /// The same for requests to reclaim space.
+    var heldReclaims: [(Unavailable?) -> Void]?
     /// Called on the thread that computes a list of leases.
     var onLeaseList: @Sendable () -> Void = {}
     var unavailable: Unavailable?
@@ -228,7 +230,9 @@ extension FakeReplica: MaintenanceBackend {
 
     func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void) { completion(.done) }
 
-    func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) { completion(nil) }
+    func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
+        if store.heldReclaims == nil { completion(nil) } else { store.heldReclaims?.append(completion) }
+    }
 
     func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let (current, compacted) = revisions

@@ -4,9 +4,9 @@
 
 #include "internal.h"
 
-/* --- A VFS for one database in memory, used by one connection at a time --- */
+/* --- A VFS for one database in memory, without locks: its connections take turns --- */
 
-enum { DATABASE, WAL, JOURNAL, FILE_COUNT, FILE_BYTES_MAX = 256 * 1024 };
+enum { DATABASE, WAL, JOURNAL, WAL_INDEX, FILE_COUNT, FILE_BYTES_MAX = 256 * 1024 };
 
 typedef struct {
     sqlite3_int64 size;
@@ -61,6 +61,13 @@ static int memory_is_locked(sqlite3_file *file, int *result) {
     return SQLITE_OK;
 }
 
+static int memory_map(sqlite3_file *file, int region, int bytes, int extends, void volatile **memory) {
+    *memory = files[WAL_INDEX].bytes;
+    return region == 0 && bytes <= FILE_BYTES_MAX ? SQLITE_OK : SQLITE_IOERR_SHMMAP;
+}
+
+static int memory_lock_index(sqlite3_file *file, int offset, int count, int flags) { return SQLITE_OK; }
+static void memory_barrier(sqlite3_file *file) {}
 static int memory_close(sqlite3_file *file) { return SQLITE_OK; }
 static int memory_ignore(sqlite3_file *file, int argument) { return SQLITE_OK; }
 static int memory_control(sqlite3_file *file, int operation, void *argument) { return SQLITE_NOTFOUND; }
@@ -70,7 +77,7 @@ static int memory_sector(sqlite3_file *file) { return 512; }
 static int memory_characteristics(sqlite3_file *file) { return SQLITE_IOCAP_POWERSAFE_OVERWRITE | 0x8000; }
 
 static const sqlite3_io_methods memory_methods = {
-    .iVersion = 1,
+    .iVersion = 2,
     .xClose = memory_close,
     .xRead = memory_read,
     .xWrite = memory_write,
@@ -83,6 +90,10 @@ static const sqlite3_io_methods memory_methods = {
     .xFileControl = memory_control,
     .xSectorSize = memory_sector,
     .xDeviceCharacteristics = memory_characteristics,
+    .xShmMap = memory_map,
+    .xShmLock = memory_lock_index,
+    .xShmBarrier = memory_barrier,
+    .xShmUnmap = memory_ignore,
 };
 
 static int memory_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags, int *out) {
@@ -130,6 +141,43 @@ static int run(const char *vfs, int seals, const char *sql) {
     return result;
 }
 
+enum { PAGE_BYTES = 1024 };
+
+static unsigned char *stored_page(uint32_t number) { return files[DATABASE].bytes + (number - 1) * PAGE_BYTES; }
+
+static int stop_at_row(void *context, int count, char **values, char **names) { return 1; }
+
+static int has_changed_value(sqlite3 *db) {
+    return sqlite3_exec(db, "SELECT 1 FROM t WHERE instr(value, 'w')", stop_at_row, NULL, NULL) == SQLITE_ABORT;
+}
+
+/* Changes a letter of the value with `etclite_wal_commit_pages`, while both connections have the page in their caches. */
+static int replaces_page(sqlite3 *writer, sqlite3 *reader, uint32_t number) {
+    unsigned char page[PAGE_BYTES];
+    uint32_t count = (uint32_t)(files[DATABASE].size / PAGE_BYTES);
+    memcpy(page, stored_page(number), sizeof page);
+    page[100] = 'w';
+    etclite_wal_keep_locks(writer, 1);
+    if (sqlite3_exec(writer, "PRAGMA wal_checkpoint(TRUNCATE)", NULL, NULL, NULL) != SQLITE_OK) return 0;
+    if (has_changed_value(writer) || has_changed_value(reader)) return 0;
+    if (etclite_wal_commit_pages(writer, &number, page, 1, count) != SQLITE_OK) return 0;
+    return has_changed_value(writer) && has_changed_value(reader);
+}
+
+/* SQLite's own next commit must continue that WAL, so that a recovery finds both transactions. */
+static int accepts_committed_page(uint32_t number) {
+    sqlite3 *writer = NULL, *reader = NULL;
+    int holds = sqlite3_open_v2("test", &writer, SQLITE_OPEN_READWRITE, shim_name) == SQLITE_OK &&
+        sqlite3_open_v2("test", &reader, SQLITE_OPEN_READONLY, plain_name) == SQLITE_OK &&
+        sqlite3_db_config(writer, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, (int *)NULL) == SQLITE_OK &&
+        sqlite3_db_config(reader, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, (int *)NULL) == SQLITE_OK &&
+        replaces_page(writer, reader, number) && sqlite3_exec(writer, "CREATE TABLE later(a)", NULL, NULL, NULL) == SQLITE_OK;
+    sqlite3_close(reader);
+    sqlite3_close(writer);
+    return holds && run(plain_name, 0, "SELECT * FROM later; PRAGMA wal_checkpoint(TRUNCATE)") == SQLITE_OK &&
+        stored_page(number)[100] == 'w';
+}
+
 static const char *first_failed_assumption(void) {
     /* The transaction outgrows the cache, so the update overwrites frames that are already in the WAL. */
     const char *write = "CREATE TABLE t(value TEXT); BEGIN; INSERT INTO t VALUES (hex(zeroblob(10000)));"
@@ -141,7 +189,9 @@ static const char *first_failed_assumption(void) {
     int is_copied = run(plain_name, 0, "PRAGMA wal_checkpoint(TRUNCATE)") == SQLITE_OK && files[WAL].size == 0;
     if (!is_copied || run(shim_name, 0, read) != SQLITE_OK) return "its checkpoint copies pages unchanged";
     /* The middle of the file is an overflow page of the value. */
-    files[DATABASE].bytes[files[DATABASE].size / 2 + 100] ^= 1;
+    uint32_t middle = (uint32_t)(files[DATABASE].size / PAGE_BYTES / 2);
+    if (!accepts_committed_page(middle)) return "it rebuilds an invalid WAL index from the WAL, and drops its cached pages";
+    stored_page(middle)[100] ^= 1;
     if (run(shim_name, 0, read) != SQLITE_IOERR_DATA) return "it reports a wrong checksum in an overflow page";
     return NULL;
 }

@@ -228,6 +228,24 @@ struct CallTests {
         #expect(watched.end == nil)
     }
 
+    @Test func cancelledDefragmentationsDoNotPileUp() throws {
+        let loop = EmbeddedEventLoop()
+        let services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let method = "/etcdserverpb.Maintenance/Defragment"
+        guard case .unary(let call)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
+        replica.store.heldReclaims = []
+        for _ in 0..<100 {
+            let caller = V3Caller(address: [])
+            call(ByteBuffer(), caller) { _ in }
+            caller.cancel()
+        }
+        #expect(replica.store.heldReclaims?.count == 8)
+        for done in exchange(&replica.store.heldReclaims, with: []) ?? [] { done(nil) }
+        loop.run()
+        #expect(replica.store.heldReclaims?.count == 0)
+        extendLifetime(services)
+    }
+
     @Test("A denied watch is retried after catching up, and later requests wait in order in a bounded queue")
     func deniedWatchIsRetriedAfterCatchUp() throws {
         let root = Array("root".utf8)

@@ -68,6 +68,17 @@ struct ErasureTests {
         try expectIntactAfterKill(server)
     }
 
+    @Test(.enabled(if: Program.isInstalled("clang"), "needs clang"))
+    func retentionErasesEntriesThatAreDatedInTheFuture() throws {
+        let clock = try WrongClock(seconds: 365 * 86400)
+        defer { extendLifetime(clock) }
+        let server = try Server(testDir("data"), environment: clock.environment)
+        try writeAndDeleteSecrets(server.port)
+        try server.stop()
+        try server.restart(moreFlags: ["--history-retention", "2s"])
+        #expect(try eventually(within: 40) { try files(server.directory, named: "log.db").isEmpty })
+    }
+
     @Test func forgetAsksNeedsRootAndNamesWhatRemains() throws {
         let server = try Server(testDir("data"), flags: ["--archive-dir", testDir("archive"), "--bcrypt-cost", "4"])
         try #require(try server.client().put("/v2", "value").isSuccess)
@@ -113,6 +124,67 @@ struct ErasureTests {
         #expect(!server.log.contains("forgetting") && Files.exists(server.directory + "/member/history/later.rejected"))
     }
 
+    @Test(arguments: ["999999", "garbled"])
+    func invalidRecordNeitherRepeatsAForgetNorCoversTheNext(record: String) throws {
+        let server = try Server(testDir("data"))
+        try require(server.port, "forget --before now")
+        try server.stop()
+        try Files.write(Array(record.utf8), to: server.directory + "/member/forgotten")
+        try server.restart(environment: ["ETCLITE_FAILPOINT": "log.erase.after-truncate"])
+        try writeAndDeleteSecrets(server.port)
+        try #require(server.log.contains("run etclitectl forget again") && !server.log.contains("forgetting"), "\(server.log)")
+        _ = try ctl(server.port, "forget --before now")
+        try #require(server.child.wait(seconds: 20) == .signal(SIGKILL))
+        try server.restart()
+        try #require(eventually { server.log.contains("forgot the history") }, "\(server.log)")
+        #expect(try files(server.directory) == [])
+    }
+
+    @Test func forgetRemovesTheLeftoversOfAHistoryThatIsOff() throws {
+        let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
+        try writeAndDeleteSecrets(server.port)
+        try FileManager.default.createDirectory(atPath: server.directory + "/member/history", withIntermediateDirectories: true)
+        try Files.write(Array(secret.utf8), to: server.directory + "/member/history/log-1.db")
+        #expect(try ctl(server.port, "forget --before @5").text.contains("use --before now"))
+        try require(server.port, "forget --before now")
+        #expect(try files(server.directory) == [])
+    }
+
+    @Test func forgettingBeyondTheLogIsLimitedInARequestAndRejectedInAFile() throws {
+        let server = try Server(testDir("data"))
+        #expect(try server.client().request("POST", "/etclite/forget", json: #"{"upTo":\#(Int64.max)}"#).status == 200)
+        try #require(eventually { server.log.contains("forgot the history") }, "\(server.log)")
+        try server.stop()
+        for change in ["forget_up_to = 999", "forget_entry = 999"] {
+            try ExternalEdit.run("UPDATE state SET \(change)", on: server.directory + "/member/tree.db")
+            let check = try Run(Program.offlineTool, ["check", server.directory])
+            #expect(check.text.contains("out of range"), "\(check.text)")
+        }
+    }
+
+    @Test func forgetContinuesOnceAFullDiskHasSpace() throws {
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 64)
+        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"])
+        let client = V3JSONClient(port: server.port)
+        // Their compaction writes far more than the space that is left.
+        for number in 0..<1000 {
+            _ = try client.put((number % 2 == 0 ? "/secret/a" : "/a") + "\(number)", String(repeating: "v", count: 1500))
+        }
+        let revision = try writeAndDeleteSecrets(server.port, compacts: false)
+        try require(server.port, "defrag")
+        try disk.fill("filler")
+        try Files.truncate(disk.path + "/filler", to: Files.size(disk.path + "/filler") - 300_000)
+        try require(server.port, "compaction \(revision)")
+        try #require(
+            try eventually { try ctl(server.port, "forget --before now --wait 3s").text.contains("has accepted") },
+            "\(server.log)")
+        Files.remove(disk.path + "/filler")
+        try #require(eventually(within: 60) { server.log.contains("forgot the history") }, "\(server.log)")
+        #expect(try files(server.directory) == [])
+        try expectIntactAfterKill(server)
+        extendLifetime(disk)
+    }
+
     @Test func memberThatReturnsBySnapshotForgetsToo() throws {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
@@ -127,6 +199,7 @@ struct ErasureTests {
         try require(leader.port, "compaction \(try V3JSONClient(port: leader.port).range("/kept/").revision)")
         let run = try ctl(leader.port, "forget --before now")
         #expect(!run.succeeded && run.text.contains("not every member has finished"), "\(run.text)")
+        #expect(run.text.contains(try Regex("Warning: .*:\(absent.port)")), "\(run.text)")
         for member in cluster.running { #expect(try files(member.directory) == []) }
         try absent.start()
         try absent.awaitLog("forgot the history", within: 60)

@@ -40,12 +40,13 @@ struct ForgetCommand {
         guard !history.isInFuture(moment) else {
             throw CommandError(v3: "--before is in the future; check its date and time zone")
         }
-        // The present needs no history, which may be turned off.
-        let position = moment == .latest ? history.now : try await history.position(at: moment)
+        let position = try await Self.position(at: moment, in: history)
         let command = ForgetCommand(
             client: client, console: invocation.console, origin: first.origin,
             endpoints: [endpoint] + client.otherEndpoints(than: endpoint, first.origin))
-        command.printPreview(position, await command.statuses(), compacted: first.status.compactedRevision)
+        let (statuses, problems) = await command.askMembers()
+        command.printPreview(position, statuses, compacted: first.status.compactedRevision)
+        command.printProblems(problems)
         guard invocation.flags.bool("yes") || invocation.console.confirms("Forget? This cannot be undone.") else {
             throw CommandError(lines: "\nNothing was erased. To forget, answer y or add --yes.")
         }
@@ -58,12 +59,36 @@ struct ForgetCommand {
         try await command.wait(for: accepted.status.applied, atMost: .nanoseconds(invocation.flags.duration("wait")))
     }
 
-    /// By member ID, of the members that respond.
-    private func statuses() async -> [UInt64: ForgetStatus] {
+    private static func position(at moment: Moment, in history: HistoryClient) async throws -> HistoryPosition {
+        // The present needs no history, which may be turned off.
+        if moment == .latest { return history.now }
+        var windows: [RetainedWindow] = []
+        await history.askAllMembers()
+        if history.members.contains(where: \.status.isRecording) {
+            do { return try await history.position(at: moment) } catch HistoryError.notRetained(let kept) { windows = kept }
+        }
+        let choice = windows.isEmpty ? "" : "name one within \(windows.text), or "
+        throw CommandError(v3: "no member has the history of that moment, so nothing was erased; \(choice)use --before now")
+    }
+
+    /// Returns the statuses by member ID and, if one is missing, the errors.
+    private func askMembers() async -> (statuses: [UInt64: ForgetStatus], problems: [String]) {
         let results: [Result<Inspect.ForgetReport, _>] = await client.callAll(
             Inspect.forgetPath, Inspect.Request(), at: endpoints)
-        let reports = results.compactMap { try? $0.get() }.filter { $0.origin.cluster == origin.cluster }
-        return Dictionary(reports.map { ($0.origin.member, $0.status) }) { first, _ in first }
+        var (statuses, problems) = ([UInt64: ForgetStatus](), [String]())
+        for (endpoint, result) in zip(endpoints, results) {
+            switch result {
+            case .success(let report) where report.origin.cluster == origin.cluster:
+                statuses[report.origin.member] = report.status
+            case .success: problems.append("\(endpoint.text) belongs to another cluster")
+            case .failure(let error): problems.append((error.reason == .denied ? "\(endpoint.text): " : "") + error.message)
+            }
+        }
+        return (statuses, members.contains { statuses[$0] == nil } ? problems : [])
+    }
+
+    private func printProblems(_ problems: [String]) {
+        for problem in problems { console.errorLine("Warning: " + SafeText.printable(problem)) }
     }
 
     private func printItem(_ text: String, of member: UInt64) {
@@ -90,18 +115,22 @@ struct ForgetCommand {
         }
     }
 
-    /// Waits for the members that respond.
+    /// Waits for the members that respond, and prints each change in their progress.
     private func wait(for entry: UInt64, atMost limit: Duration) async throws {
         let deadline = ContinuousClock.now + limit
-        var latest = await statuses()
-        while latest.values.contains(where: { $0.finished < entry }), ContinuousClock.now < deadline {
-            try await Task.sleep(for: .milliseconds(500))
-            latest = await statuses()
-        }
         console.line("The cluster has accepted the command:")
-        for member in members {
-            printItem(latest[member].map { $0.finished >= entry ? "done" : $0.activity } ?? "no response", of: member)
+        var printed: [UInt64: String] = [:]
+        var (latest, problems) = await askMembers()
+        while true {
+            for member in members {
+                let text = latest[member].map { $0.finished >= entry ? "done" : $0.activity } ?? "no response"
+                if printed.updateValue(text, forKey: member) != text { printItem(text, of: member) }
+            }
+            guard latest.values.contains(where: { $0.finished < entry }), ContinuousClock.now < deadline else { break }
+            try await Task.sleep(for: .milliseconds(500))
+            (latest, problems) = await askMembers()
         }
+        printProblems(problems)
         guard members.allSatisfy({ latest[$0]?.finished ?? 0 >= entry }) else {
             throw CommandError(
                 v3: "not every member has finished. Each continues by itself, also after a restart; "

@@ -16,8 +16,7 @@ import V2Store
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
         case write(WriteBuffer)
-        /// A value to deallocate. Freeing thousands of nodes is done on this thread, because no client waits for it. That
-        /// lowered the p99 of PUTs at 64 connections from 12 ms to 8.
+        /// A value to deallocate. No client waits for this thread, which lowered the p99 of PUTs at 64 connections from 12 ms to 8.
         case free(any Sendable)
         /// Checkpoints regardless of the WAL's size, repeatedly if necessary, until the state is durable up to the index.
         case makeDurable(upTo: Index)
@@ -123,8 +122,7 @@ final class FlushWorker: @unchecked Sendable {
         if isDiskFull { vacuumWaiters.completeAll() } else { inbox.submit(.vacuum) }
     }
 
-    /// Frees `value` on this thread unless it has a backlog. A thread that waits for disk space would otherwise accumulate
-    /// values.
+    /// Frees `value` on this thread unless it has a backlog, because values would pile up while it waits for disk space.
     func free(_ value: any Sendable) { if inbox.count < Self.maxQueuedFrees { inbox.submit(.free(value)) } }
 
     private static let maxQueuedFrees = 8
@@ -276,7 +274,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Runs one step of maintenance after no item has arrived for a while.
     private func runIdleWork() throws(StorageError) {
-        if isCompacting || isHistoryPinned {
+        if isCompacting || isHistoryPinned || eraser.awaitsCompaction(of: store) {
             try compact()
             // Deleted rows leave free pages.
             needsVacuum = true

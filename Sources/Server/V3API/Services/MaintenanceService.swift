@@ -79,9 +79,13 @@ final class MaintenanceService {
 
     /// Free space is reclaimed automatically. This call does it now, and erases the remains of deleted values.
     func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        // etcd's response does not even have a header.
-        context.cluster.reclaimSpace(awaitsCompaction: false) { reason in
-            completion(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer()))
+        caller.waitForTurn(at: context.shared.defragmentations, on: context.loop) { [context] permit in
+            context.cluster.reclaimSpace(awaitsCompaction: false) { reason in
+                // The work outlives a client that gives up.
+                defer { extendLifetime(permit) }
+                // etcd's response does not even have a header.
+                completion(reason.map { .failure(V3Error($0)) } ?? .success(ByteBuffer()))
+            }
         }
     }
 

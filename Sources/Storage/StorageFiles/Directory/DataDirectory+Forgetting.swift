@@ -2,14 +2,16 @@
 extension DataDirectory {
     private var forgottenFile: String { member + "/forgotten" }
 
-    /// The last `Forgetting.entry` that this member has carried out; 0 if none.
+    /// The last `Forgetting.entry` that this member has carried out; 0 if none. An unreadable record gives the largest
+    /// number, because repeating an old command would remove later files that nobody has agreed to lose.
     ///
     /// It is not in `tree.db`, because a healing would lose it, and the files which that sets aside would go at once.
     package var forgottenEntry: UInt64 {
-        FileOperations.readSystemFile(forgottenFile).flatMap { UInt64($0.filter { !$0.isWhitespace }) } ?? 0
+        if FileOperations.isAbsent(forgottenFile) { return 0 }
+        return FileOperations.readSystemFile(forgottenFile).flatMap { UInt64($0.filter { !$0.isWhitespace }) } ?? .max
     }
 
-    /// Lowers a record that is from databases which have been replaced. It would otherwise cover later commands.
+    /// Lowers a record that is unreadable, or from databases which have been replaced. It would otherwise cover later commands.
     package func limitForgottenEntry(to logEnd: UInt64) throws(StorageError) {
         if forgottenEntry > logEnd { try FileOperations.replace(forgottenFile, with: "\(logEnd)\n") }
     }

@@ -33,7 +33,12 @@ final class Forgetter: Sendable {
     ) {
         (self.directory, self.settings, self.scrubber, self.flushWorker) = (directory.path, settings, scrubber, flushWorker)
         (self.logEraser, self.archiveWorker, self.logEvent) = (logEraser, archiveWorker, logEvent)
-        progress = Mutex(Progress(finished: min(directory.forgottenEntry, logEnd.value)))
+        let recorded = directory.forgottenEntry
+        progress = Mutex(Progress(finished: min(recorded, logEnd.value)))
+        if recorded > logEnd.value {
+            let problem = "\(directory.member)/forgotten is unreadable or ahead of the Raft log"
+            logEvent(.history("\(problem), so this member may have old values; run etclitectl forget again", isWarning: true))
+        }
         do { try directory.limitForgottenEntry(to: logEnd.value) } catch {
             logEvent(.history("\(error); remove the cause and restart before you run etclitectl forget", isWarning: true))
         }

@@ -21,13 +21,18 @@ final class LogEraser: @unchecked Sendable {
     private let mailbox: LoopMailbox
     /// Nanoseconds; the times are monotonic.
     private let retention: Int64
-    private var lastExpiry = WallClock.monotonic
+    private var nextExpiry: Int64
+    /// The commit index at each of the last expiries. It tells the age of entries that a wrong clock has dated in the future.
+    private var earlierCommits: [Index] = []
     private var notBefore = Int64.min
     /// The last entry to erase; nil if there is no work.
     private var target: Index?
     /// The compaction point at the last erasure of this process.
     private var erased: Index = 0
 
+    private static let expiriesPerRetention = 4
+    /// A member may be restarted more often than expiries come.
+    private static let maxFirstExpiryNanoseconds = 3600 * HistorySettings.second
     /// Commits wait for the rebuild, and a busy log may never get as short as `LogStore.maxVacuumBytes`.
     private static let maxRequestedRebuildBytes = 64 << 20
     /// Each attempt makes commits wait for the reader that blocks it.
@@ -36,6 +41,7 @@ final class LogEraser: @unchecked Sendable {
     /// - Parameter retention: 0 turns off only the history. Lagging members still need a log, which then has the default.
     init(retention: Int64, mailbox: LoopMailbox) {
         (self.retention, self.mailbox) = (retention > 0 ? retention : HistorySettings().retention, mailbox)
+        nextExpiry = WallClock.monotonic + min(self.retention / Int64(Self.expiriesPerRetention), Self.maxFirstExpiryNanoseconds)
     }
 
     /// Calls `done` on the log thread once no byte of the entries up to `index` is left. Callable from any thread.
@@ -43,18 +49,22 @@ final class LogEraser: @unchecked Sendable {
         requests.withLock { $0.append(Request(index: index, done: done)) }
     }
 
+    private func expire(_ store: LogStore, at now: Int64) throws(StorageError) {
+        nextExpiry = now + retention / Int64(Self.expiriesPerRetention)
+        var expired = try store.lastCommittedIndex(before: max(0, WallClock.systemTime) - retention)
+        if earlierCommits.count == Self.expiriesPerRetention { expired = max(expired, earlierCommits.removeFirst()) }
+        earlierCommits.append(store.committed)
+        if expired > erased { target = expired }
+        // For a log that is too large to rebuild. Entries expire only in a quiet log, which can afford the writes.
+        try store.setSecureDelete(expired > store.compactionPoint.position.index)
+    }
+
     func step(_ store: LogStore, at now: Int64) throws(StorageError) {
         for request in requests.withLock({ exchange(&$0, with: []) }) {
             waiting.append(request)
             target = max(target ?? 0, request.index)
         }
-        if target == nil, now - lastExpiry >= retention / 4 {
-            lastExpiry = now
-            let expired = try store.lastCommittedIndex(before: max(0, WallClock.systemTime) - retention)
-            if expired > erased { target = expired }
-            // For a log that is too large to rebuild. Entries expire only in a quiet log, which can afford the writes.
-            try store.setSecureDelete(expired > store.compactionPoint.position.index)
-        }
+        if target == nil, now >= nextExpiry { try expire(store, at: now) }
         guard let target, now >= notBefore else { return }
         guard store.compactionPoint.position.index >= target else { return mailbox.post([.logExpired(target)]) }
         try store.setSecureDelete(false)

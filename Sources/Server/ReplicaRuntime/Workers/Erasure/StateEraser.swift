@@ -34,6 +34,9 @@ final class StateEraser: @unchecked Sendable {
     var isPending: Bool { requests.withLock { !$0.isEmpty } }
     var isRunning: Bool { pass != nil && WallClock.monotonic >= notBefore }
 
+    /// If so, the flush thread retries a compaction that a full disk has ended. The next flush may never come.
+    func awaitsCompaction(of store: StateWriter) -> Bool { !store.isCompacted(upTo: compacted ?? .min) }
+
     /// Callable from any thread, which must then wake the flush thread.
     func add(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
         requests.withLock { $0.append(Request(isClient: isClient, done: done)) }
@@ -67,7 +70,7 @@ final class StateEraser: @unchecked Sendable {
             (compacted, lastProgress) = (store.state.revisions.compacted, now)
             requests.withLock { for offset in $0.indices { $0[offset].isCovered = true } }
         }
-        if !store.isCompacted(upTo: compacted ?? 0) {
+        if awaitsCompaction(of: store) {
             if isCompacting { lastProgress = now }
         } else if isVacuuming, !store.isFrozen {
             // The pages that the vacuum returns need no zeros.
