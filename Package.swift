@@ -196,7 +196,7 @@ let targets: [Target] = [
         swiftSettings: settings),
     program("etclite", ["Server", "Ctl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
-    // One test target for each module; EndToEndTests runs the built programs.
+    // One test target for each module or group of modules; EndToEndTests runs the built programs.
     .target(name: "TestSupport", dependencies: ["Raft", "MVCC"], path: "Tests/TestSupport", swiftSettings: settings),
     tests("RaftTests", ["TestSupport", "Raft"]),
     tests("V2StoreTests", ["TestSupport", "V2Store"]),

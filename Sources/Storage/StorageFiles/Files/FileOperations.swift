@@ -176,6 +176,6 @@ package enum FileOperations {
         String(cString: strerror(code)).lowercased()
     }
 
-    /// What SQLite appends to the path of a database for each of its files.
+    /// The suffix that SQLite appends to the path of a database for each of its files.
     package static let databaseSuffixes = ["", "-wal", "-shm", "-journal"]
 }
