@@ -132,6 +132,55 @@ struct ArchiveLifeCycleTests {
         try archive.expectRestore(ArchiveRestore(archive.path, to: .index(35)), gives: 35)
     }
 
+    @Test func partOfAnArchiveIsRefusedWithTheAdviceToMerge() throws {
+        let archive = try CompressedArchive()
+        try FileOperations.remove(archive.path + ArchivingMember.segment(57, 58) + ".zst")
+        #expect(failure { try ArchiveRestore(archive.path) }.contains("copy the files of all hosts"))
+    }
+
+    @Test(arguments: [nil, 20] as [Int?])
+    func overlapOfOneMemberStopsRestoreAndPruningOnlyIfItDiffers(fork: Int?) throws {
+        let archive = try CompressedArchive()
+        try ArchivingMember(archive.scratch("b"), ModelLog(fork: fork), segmentEnds: [18, 24], bases: [])
+            .archive(to: archive.scratch("archive"))
+        for text in [failure { try ArchiveRestore(archive.path) }, failure { try archive.pruning(seconds: 15) }] {
+            #expect(fork == nil ? text.isEmpty : text.contains(ArchivingMember.segment(19, 24)), "\(text)")
+        }
+    }
+
+    @Test func newerFilesWithLowerIndexesAreNotPruned() throws {
+        let archive = try CompressedArchive()
+        try archive.pruning(seconds: 15).removeFiles()
+        try ArchivingMember(archive.scratch("b"), ModelLog(clockSteps: [5: 100]), segmentEnds: [10], bases: [])
+            .archive(to: archive.scratch("archive"))
+        #expect(failure { try archive.pruning(seconds: 15, now: 200) }.contains("index 10 is newer"))
+    }
+
+    @Test func timelinesWithoutNamesInOneDirectoryAreNeitherPrunedNorRestored() throws {
+        let archive = try CompressedArchive()
+        let (mixed, name) = (archive.scratch("mixed"), ArchivingMember.segment(1, 10, member: 2))
+        let other = try ArchivingMember(archive.scratch("b"), ModelLog(seed: 2), member: 2, segmentEnds: [10], bases: [])
+        try FileOperations.rename(archive.path, to: mixed)
+        try FileOperations.copy(other.directory.history + name, to: mixed + name)
+        #expect(failure { try ArchiveRestore(mixed) }.contains(name))
+        #expect(failure { try ArchivePruning(ArchivedTimeline(mixed), retention: 1, now: .max) }.contains(name))
+    }
+
+    @Test func timelineThatCannotBeFetchedIsExplainedAndDoesNotStopAnother() throws {
+        let archive = try CompressedArchive()
+        let timeline = try #require(Archive.timeline(of: archive.path))
+        let old = Timeline(cluster: MemberID(7), number: timeline.number)
+        let source = ArchiveSource(
+            remote: .init(names: archive.names.flatMap { ["\(timeline).\($0)", "\(old).\($0)"] }) {
+                (name, target) throws(StorageError) in
+                guard name.hasPrefix("\(timeline).") else { throw .failed("wrong key") }
+                try FileOperations.copy("\(archive.path)/\(name.dropFirst(timeline.description.count + 1))", to: target)
+            })
+        let plan = try ArchiveRestore("remote", source: source, timeline: timeline.description)
+        #expect(plan.notices.contains { $0.contains("wrong key") })
+        try archive.expectRestore(plan, gives: 60)
+    }
+
     @Test func gapInTheWindowKeepsTheStatesBeforeIt() throws {
         let archive = try CompressedArchive()
         try FileOperations.remove(archive.path + ArchivingMember.segment(47, 48) + ".zst")

@@ -43,6 +43,7 @@ struct WatchAndLeaseTests {
             case .lostRevokes: "no lease comes back"
             case .stalledApply: "progress"
             case .unrecordedFlushes: "no history gap"
+            case .eagerPruning: "restorable archive"
             case .longLeases: "abandoned leases end"
             }
         // Another checker may be the first to notice the bug in one seed.

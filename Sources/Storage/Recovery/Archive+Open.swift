@@ -11,13 +11,14 @@ extension Archive {
             throw .inaccessible("\(path): \(FileOperations.errorText(errno))")
         }
         if let archive = Archive(path, source: source) { return archive }
+        if FileOperations.isDirectory(path) { _ = try mappingStorageErrors { () throws(StorageError) in try source.list(path) } }
         guard !source.isRemote else {
             throw .rejected(
                 "--list-command printed no name of a segment or a base snapshot; make it print one name a line, without a directory"
             )
         }
         throw .rejected(
-            "\(path) is not an archive: neither it nor a timeline directory in it has a readable log-*.db or base-*.db; give the "
+            "\(path) is not an archive: neither it nor a timeline directory in it has a readable log-* or base-* file; give the "
                 + "server's --archive-dir, or a copy of it that is decrypted and has the original file names")
     }
 
@@ -28,12 +29,15 @@ extension Archive {
         let named = directories.first { Archive.timeline(of: $0)?.description == timeline && timeline != nil }
         if let directory = named ?? (directories.count == 1 ? directories.first : nil) {
             let opened = try mappingStorageErrors { () throws(StorageError) in try ArchivedTimeline(directory, source: source) }
-            if timeline == nil || named != nil || (try? opened.outline())?.timeline?.description == timeline { return opened }
+            if timeline == nil || named != nil { return opened }
+            let outline = try mappingStorageErrors { () throws(StorageError) in try opened.outline() }
+            if outline.timeline?.description == timeline { return opened }
         }
         let lines = directories.map { directory in
             do {
                 let opened = try ArchivedTimeline(directory, source: source).outline()
-                return "  \(opened.timeline?.description ?? directory): \(opened.restorableText)"
+                let defect = opened.unreadable.last.map { "; \($0.error)" } ?? ""
+                return "  \(opened.timeline?.description ?? directory): \(opened.restorableText)\(defect)"
             } catch { return "  \(Archive.timeline(of: directory)?.description ?? directory): \(error)" }
         }
         let problem = timeline.map { "has no timeline \($0)" } ?? "has \(directories.count) timelines"
@@ -80,6 +84,10 @@ extension HistoryExtent {
 }
 
 extension HistoryDirectory.Gap {
+    /// Members with the same command share the work, so a disk of each host has only a part.
+    package static let remedy =
+        "if --archive-command writes to each host's own disk, copy the files of all hosts into one directory"
+
     /// Names the missing entries, and the times between which they were written.
     package var text: String {
         let first = start.index + 1

@@ -21,6 +21,7 @@ package struct ArchiveRestore {
     /// Added to the revision and the v2 index.
     package let bump: UInt64
     private let files: ArchivedTimeline
+    /// A notice for each other timeline whose end is unknown.
     private let unreadableTimelines: [String]
 
     /// The bump that etcd's documentation recommends for Kubernetes.
@@ -46,13 +47,18 @@ package struct ArchiveRestore {
         let target = try outline.position(at: moment, in: space, of: part.history)
         (self.files, self.timeline, self.target, self.newest) = (files, timeline, target, newest)
         // Clients may have seen the revisions of the other timelines too.
-        let others = archive.directories.filter { $0 != files.path }.map {
-            (path: $0, end: try? ArchivedTimeline($0, source: source).outline().windows.last?.end)
+        var (ends, unreadable) = ([newest], [String]())
+        for other in archive.directories where other != files.path {
+            do throws(StorageError) {
+                let outline = try ArchivedTimeline(other, source: source).outline()
+                guard let end = outline.windows.last?.end else { throw outline.unreadable.last?.error ?? .rejected("it has no files") }
+                ends.append(end)
+            } catch { unreadable.append("\(other) is unreadable; it may be newer, and have revisions beyond the bump: \(error)") }
         }
-        unreadableTimelines = others.filter { $0.end == nil }.map(\.path)
+        unreadableTimelines = unreadable
         // Each of those may have begun with a bump of its own.
         let allowance = UInt64(unreadableTimelines.count) * Self.bumpStep
-        self.bump = bump ?? Self.defaultBump(from: target, past: others.compactMap(\.end) + [newest]) + allowance
+        self.bump = bump ?? Self.defaultBump(from: target, past: ends) + allowance
     }
 
     /// A round number, so that members get the same one from copies of the archive that end at different entries.
@@ -65,10 +71,13 @@ package struct ArchiveRestore {
 
     /// The defects of the archive that have been seen so far, and do not prevent this restore.
     package var notices: [String] {
-        let outline = try? files.outline()
-        let defects = (outline?.unreadable ?? []).map { "not used: \($0.error)" }
-        return defects + (outline?.gaps ?? []).map { "the archive has a gap: \($0.text)" } + files.ignoredFileNotices
-            + unreadableTimelines.map { "\($0) is unreadable; it may be newer, and have revisions beyond the bump" }
+        var defects: [String]
+        do throws(StorageError) {
+            let outline = try files.outline()
+            defects = outline.unreadable.map { "not used: \($0.error)" } + outline.gaps.map { "the archive has a gap: \($0.text)" }
+            if !outline.gaps.isEmpty { defects.append(HistoryDirectory.Gap.remedy) }
+        } catch { defects = [error.description] }
+        return defects + files.ignoredFileNotices + unreadableTimelines
     }
 
     /// Opens the base snapshot and the segments up to the target, which were so far judged by their names.
@@ -169,6 +178,7 @@ extension HistoryExtent {
         let remedy =
             restorable.last.map { "Choose a restorable state, such as --to \($0.end.index), or \(fetch)" }
             ?? "To restore, \(fetch)"
-        return .rejected("\(path): \(problem)\n" + facts.map { "  \($0)\n" }.joined() + remedy)
+        let merge = gaps.isEmpty ? "" : "; " + HistoryDirectory.Gap.remedy
+        return .rejected("\(path): \(problem)\n" + facts.map { "  \($0)\n" }.joined() + remedy + merge)
     }
 }

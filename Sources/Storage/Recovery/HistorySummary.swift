@@ -14,6 +14,8 @@ package struct HistorySummary: Sendable {
     package private(set) var bases: [HistoryPosition] = []
     package private(set) var segments = 0
     package let bytes: Int
+    /// As the member last saw them.
+    package let shortages: [HistoryShortage]
     /// The errors of unreadable files.
     package private(set) var problems: [String] = []
 
@@ -27,7 +29,7 @@ package struct HistorySummary: Sendable {
     private init(
         summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)
     ) {
-        self.path = path
+        (self.path, shortages) = (path, HistoryShortage.read(in: path))
         timeline = Archive.timeline(of: path)
         let (directory, prefix) = Archive.locate(path)
         bytes = HistoryFile.all(in: directory, prefix: prefix).reduce(0) {

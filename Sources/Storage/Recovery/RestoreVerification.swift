@@ -77,6 +77,7 @@ package struct RestoreVerification: Sendable {
         (result.segments, result.bases) = (history.segments.count, history.bases.count)
         for file in history.unreadable { report(file.error) }
         problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }
+        if !history.gaps.isEmpty { notices.append(HistoryDirectory.Gap.remedy) }
         notices += timeline.ignoredFileNotices
         checkFiles(of: history, progress)
         var replay = HistoryReplay(history: history, progress: progress)

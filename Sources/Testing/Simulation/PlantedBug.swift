@@ -23,6 +23,8 @@ package enum PlantedBug: CaseIterable, Sendable {
     case stalledApply
     /// The flush thread does not pass every tenth buffer to the history.
     case unrecordedFlushes
+    /// The operator prunes the archive without regard to its retention.
+    case eagerPruning
 
     /// Returns the outcome that the apply thread reports instead of the true one.
     func distort(_ outcome: AppliedOutcome) -> AppliedOutcome {
@@ -59,6 +61,11 @@ extension SimulationSettings {
         // A stall is reported only after 30 s.
         safetyPhase = bug == .stalledApply ? 40_000_000 : 10_000_000
         livenessPhase = 10_000_000
+        if bug == .eagerPruning {
+            (members, safetyPhase, thinkTime) = (1, 30_000_000, 100_000...1_500_000)
+            enableHistory(retention: 4_000_000, archiveInterval: 4_000_000)
+            history?.archiveRetention = 16_000_000_000
+        }
         guard bug == .unrecordedFlushes else { return }
         (members, safetyPhase) = (1, 4_000_000)
         enableHistory(retention: 60_000_000, archiveInterval: 60_000_000)

@@ -129,7 +129,7 @@ package struct SimulationSettings: Sendable {
             enableHistory(
                 retention: safetyPhase / 8 * random.pick([0, 1, 100]), archiveInterval: safetyPhase / random.pick([10, 30]),
                 maxBytes: random.pick([nil, nil, 300_000, 2_000_000]))
-            let archiveRetention = Int64(safetyPhase / 8 * random.pick([0, 1, 2])) * 1000
+            let archiveRetention = Int64(safetyPhase / 8 * random.pick([0, 1, 1, 2])) * 1000
             history?.archiveRetention = archiveRetention
         }
     }

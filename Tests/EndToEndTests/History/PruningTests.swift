@@ -35,6 +35,34 @@ struct PruningTests {
         try expectPrunedAndRestorable(keys: write(["--archive-retention", "2s"]) { $0.log.contains("pruned ") })
     }
 
+    @Test func memberThatIsKilledWhilePruningContinues() throws {
+        let keys = try write(["--history-retention", "2s"]) { _ in timeline.bases.count >= 5 }
+        let server = try Server(
+            spawning: testDir("data"), flags: ["--archive-dir", archive, "--archive-retention", "1s"],
+            environment: ["ETCLITE_FAILPOINT": "prune.removed"])
+        try #require(eventually { server.child.termination == .signal(SIGKILL) }, "\(server.log)")
+        #expect(try Program.etcliteutl("verify", archive).succeeded)
+        try server.restart()
+        #expect(eventually { server.log.contains("pruned ") }, "\(server.log)")
+        try server.stop()
+        try expectPrunedAndRestorable(keys: keys)
+    }
+
+    @Test func eachTimelineIsPrunedAloneAndTruncatedBasesStopOnlyTheirOwn() throws {
+        for _ in 1...2 {
+            Files.remove(testDir("data"))
+            _ = try write(["--history-retention", "2s"]) { $0.log.ranges(of: "made a base snapshot").count >= 5 }
+        }
+        let all = HistoryFiles.timelines(in: archive)
+        try #require(all.count == 2)
+        let before = all.map(\.closed)
+        for name in all[0].bases { try #require(truncate(all[0].path + "/" + name, 100) == 0) }
+        let run = try Program.etcliteutl("prune", archive, "--retention", "1s")
+        #expect(!run.succeeded && run.text.contains("it is truncated"), "\(run.text)")
+        #expect(all[0].closed == before[0] && all[1].closed.count < before[1].count && all[1].closed.last == before[1].last)
+        #expect(try Program.etcliteutl("verify", all[1].path).succeeded)
+    }
+
     @Test func oldCopyOfTheDirectoryIsDetectedAfterPruning() throws {
         let flags = ["--archive-retention", "2s"]
         _ = try write(flags) { _ in !timeline.closed.isEmpty }

@@ -50,6 +50,8 @@ struct RetentionTests {
         #expect(try client.metric("etclite_history_gaps_total") == 0)
         #expect(try client.metric("etclite_history_limited_by_size") == 1)
         #expect(try status(of: server).contains("the size limit of 3000000 bytes, not the retention"))
+        try server.stop()
+        #expect(try Program.etcliteutl("status", server.directory).text.contains("the size limit, not the retention"))
     }
 
     @Test("A base that does not fit is reported once with the size that it needs")
@@ -62,6 +64,9 @@ struct RetentionTests {
         #expect(try status(of: server).contains("no base snapshot fits"))
         try server.stop()
         #expect(server.messages.count { $0.contains("set --history-max-bytes to at least") } == 1, "\(server.log)")
+        #expect(try Program.etcliteutl("status", server.directory).text.contains("no base snapshot fits"))
+        try server.restart(moreFlags: ["--history-max-bytes", "100000000"])
+        #expect(try eventually { try !Program.etcliteutl("status", server.directory).text.contains("--history-max-bytes") })
     }
 
     @Test("Turning the history off removes it, and turning it on again makes a base at once")

@@ -166,6 +166,19 @@ struct SharedArchiveTests {
         #expect(try second.archived().restorable.map { $0.start.index...$0.end.index } == [0...40])
     }
 
+    @Test func commandThatReachesAnotherPlaceLeavesAVisibleGap() throws {
+        let (first, second) = (try SteppedMember(id: 1, command: "ship"), try SteppedMember(id: 2, command: "ship"))
+        for end: UInt64 in [10, 20, 30, 40, 50] {
+            try first.write(upTo: end)
+            second.hear(first)
+            try second.write(upTo: end)
+        }
+        #expect(second.delivered.map(\.end) == [10, 30])
+        #expect(try second.archived().gaps.count == 1)
+        for file in second.delivered { try FileOperations.copy(second.archive + "/" + file.name, to: first.archive + "/" + file.name) }
+        #expect(try first.archived().restorable.map { $0.start.index...$0.end.index } == [0...50])
+    }
+
     @Test func standbyKeepsItsBaseSnapshotsToItself() throws {
         let retention = 48 * HistorySettings.second
         let first = try SteppedMember(id: 1)

@@ -1,6 +1,18 @@
 import GoCompat
 import Presentation
 import Recovery
+import Storage
+
+extension HistoryShortage {
+    fileprivate var text: String {
+        let problem =
+            switch self {
+            case .limitedBySize: "the size limit, not the retention, bounds the history"
+            case .noBaseFits: "no base snapshot fits, which needs a size limit of about three times tree.db"
+            }
+        return problem + "; raise --history-max-bytes, or free disk space if the flag is higher already"
+    }
+}
 
 extension HistorySummary {
     /// - Parameter restorable: The name of the row with the states that can be built.
@@ -10,6 +22,7 @@ extension HistorySummary {
         rows.append(("history size", "\(bytes) bytes in \(segments) segments and \(bases.count) base snapshots"))
         rows += bases.map { ("base snapshot", $0.text) }
         rows += restorable.isEmpty ? [(name, "none")] : restorable.map { (name, $0.text) }
+        rows += shortages.map { ("warning", $0.text) }
         return rows + problems.map { ("unreadable", SafeText.escaped($0.utf8)) }
     }
 
@@ -21,6 +34,7 @@ extension HistorySummary {
             ("directory", JSONValue(path)), ("timeline", timeline.map { JSONValue($0.description) }), ("windows", windows.json),
             ("gaps", .array(missing)), ("restorable", restorable.json), ("bases", .array(bases.map(\.json))),
             ("segments", JSONValue(segments)), ("bytes", JSONValue(bytes)),
+            ("shortages", .array(shortages.map { JSONValue($0.rawValue) })),
             ("unreadable", .array(problems.map { JSONValue($0) })),
         ])
     }

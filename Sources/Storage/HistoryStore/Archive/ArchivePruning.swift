@@ -33,6 +33,13 @@ package struct ArchivePruning: Sendable {
             guard let position = try timeline.position(at: file.start), position.time > 0 else { continue }
             age.goBack(to: position.time)
             guard age.nanoseconds >= retention, Int128(min(now, end.time)) - Int128(position.time) >= retention else { continue }
+            // An old copy of a data directory archives low indexes again, and after pruning no overlap shows that.
+            if let newer = outline.windows.first(where: { $0.end.index < file.start && $0.end.time > position.time }) {
+                throw .rejected(
+                    "nothing was removed from \(timeline.path), because index \(newer.end.index) is newer than the base snapshot at "
+                        + "index \(file.start), as after a clock was set back or an old data directory was put back. "
+                        + "Move the files that you do not need out of the archive")
+            }
             files = timeline.listed.filter { $0.start < file.start && $0.end <= file.start }
                 .sorted { ($0.isBase ? 0 : 1, $0.end) < ($1.isBase ? 0 : 1, $1.end) }
             if !files.isEmpty { (kept, basePath) = (position, try Self.restoreBase(at: file.start, of: timeline, progress)) }

@@ -41,7 +41,8 @@ package final class ArchiveSource: @unchecked Sendable {
         }
     }
 
-    /// A command that has failed for this many files in a row is taken to be broken, and is not run for thousands more.
+    /// A command that has failed for this many files in a row is taken to be broken, and is not run for thousands more. Each
+    /// timeline counts alone, because an old one may have another key or be in cold storage.
     private static let maxFailedFetches = 10
 
     let cancellation: CancellationToken
@@ -51,7 +52,7 @@ package final class ArchiveSource: @unchecked Sendable {
     private var scratch: ScratchDirectory?
     private var scratchFiles = 0
     private let downloads = Cache(), segments = Cache(), bases = Cache()
-    private var failedFetches: [StorageError] = []
+    private var failedFetches: [Timeline?: [StorageError]] = [:]
 
     /// - Parameter scratchPrefix: See `ScratchDirectory.init`. Nothing is created until it is needed.
     package init(
@@ -64,14 +65,14 @@ package final class ArchiveSource: @unchecked Sendable {
 
     package var isRemote: Bool { remote != nil }
 
-    func list(_ directory: String) throws(StorageError) -> [String] {
+    package func list(_ directory: String) throws(StorageError) -> [String] {
         if let remote { remote.names } else { try FileOperations.list(directory) }
     }
 
-    /// Throws if no further file can be read, so that the files are not taken for damaged.
-    func requireWorking() throws(StorageError) {
+    /// Throws if no further file of the timeline can be read, so that the files are not taken for damaged.
+    func requireWorking(for prefix: Timeline?) throws(StorageError) {
         guard !cancellation.isCancelled else { throw .failed("reading the archive was cancelled") }
-        if failedFetches.count >= Self.maxFailedFetches { throw failedFetches[0] }
+        if let errors = failedFetches[prefix], errors.count >= Self.maxFailedFetches { throw errors[0] }
     }
 
     /// An unused path in the scratch directory.
@@ -106,7 +107,7 @@ package final class ArchiveSource: @unchecked Sendable {
         // A file is read more than once, so downloads are kept while they take at most a quarter of the space.
         let free = scratch.flatMap { FileOperations.freeBytes($0.path) } ?? .max
         return try downloads.path(for: path, maxBytes: free / 3) { () throws(StorageError) in
-            try requireWorking()
+            try requireWorking(for: file.prefix)
             let copy = try makeScratchPath()
             do throws(StorageError) {
                 try remote.fetch(file.name, copy)
@@ -114,10 +115,10 @@ package final class ArchiveSource: @unchecked Sendable {
             } catch {
                 try? FileOperations.remove(copy)
                 let failure = StorageError.failed("cannot fetch \(file.name): \(error); check --restore-command")
-                failedFetches.append(failure)
+                failedFetches[file.prefix, default: []].append(failure)
                 throw failure
             }
-            failedFetches = []
+            failedFetches[file.prefix] = nil
             return copy
         }
     }

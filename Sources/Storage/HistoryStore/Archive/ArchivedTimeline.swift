@@ -97,7 +97,7 @@ package final class ArchivedTimeline {
                 segments[file] = SegmentCatalog.Item(directory: directory, header: header, source: source)
             }
         } catch {
-            try source.requireWorking()
+            try source.requireWorking(for: file.prefix)
             failures[file] = error
             return false
         }
@@ -116,7 +116,10 @@ package final class ArchivedTimeline {
         for file in covering.filter({ !$0.isBase }) + covering.filter(\.isBase) where try load(file) {
             guard let item = segments[file] else { return bases[file]?.mark.position }
             if let mark = [item.header.start, item.header.end].first(where: { $0.index == index }) { return mark.position }
-            if let found = try? item.open().position(at: index) { return found.position }
+            do throws(StorageError) { return try item.open().position(at: index).position } catch {
+                try source.requireWorking(for: file.prefix)
+                failures[file] = error
+            }
         }
         return nil
     }
@@ -144,8 +147,23 @@ package final class ArchivedTimeline {
                 outline.restorable.append(RetainedWindow(start: first, end: end))
             }
             (outline.timeline, outline.unreadable) = (timeline, unreadable(among: listed))
+            guard failures.count == known else { continue }
+            try requireOneTimeline()
             if failures.count == known { return outline }
         }
+    }
+
+    /// A command such as `cp %p DIR/` puts all timelines into one directory, where the highest index may be that of an old cluster.
+    private func requireOneTimeline() throws(StorageError) {
+        guard Archive.timeline(of: path) == nil else { return }
+        var members = Set<MemberID>()
+        for file in files.reversed() where !file.isBase && members.insert(file.member).inserted { _ = try load(file) }
+        let found = segments.values.map { ($0.path, $0.header.timeline) } + bases.values.map { ($0.path, $0.timeline) }
+        let named = found.filter { $0.1.number != Timeline.unassigned }.sorted { $0.0 < $1.0 }
+        guard let first = named.first, let other = named.first(where: { $0.1 != first.1 }) else { return }
+        throw .rejected(
+            "\(other.0) belongs to timeline \(other.1), but \(first.0) to \(first.1); give each timeline a directory of its own, "
+                + "and make --archive-command store the files as %f")
     }
 
     /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline differently.

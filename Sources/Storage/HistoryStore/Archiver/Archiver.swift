@@ -32,6 +32,7 @@ package final class Archiver {
     /// When the retention of the removed segments ends, in monotonic nanoseconds.
     private var removedRetentionEnd = Int64.min
     private var hasReportedMissingBase = false
+    private var storedShortages: [HistoryShortage]?
     /// When an interruption of the recording was last reported, and whether its end has not been.
     private var reportedInterruption: (at: Int64, isOpen: Bool)?
     /// While the member is under suspicion, it makes no base snapshot and archives nothing.
@@ -210,6 +211,12 @@ package final class Archiver {
         status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
         if let pruner { status.destinations[0].failures += pruner.failures }
+        var shortages: [HistoryShortage] = status.isLimitedBySize ? [.limitedBySize] : []
+        if status.bytesNeededForBase > 0 { shortages.append(.noBaseFits) }
+        // After a failure, as on a full disk, the next step tries again. The metrics have the same facts.
+        if shortages != storedShortages, (try? HistoryShortage.store(shortages, in: writer.directory)) != nil {
+            storedShortages = shortages
+        }
     }
 
     // MARK: Forgetting

@@ -31,6 +31,9 @@ struct Delivery: Sendable {
     let substitutes: [HistoryFile]
     /// The last entry that this member has had. A segment of its own beyond that is from another history.
     var lastIndex = UInt64.max
+    /// Runs the command despite `substitutes`. If it reaches another place than theirs, that place then has a gap, which `verify`
+    /// and `restore` report. It would otherwise look like a complete archive that ends early.
+    var exposesGap = false
 
     private var archived: HistoryFile { item.file.compressed }
 
@@ -130,7 +133,7 @@ struct Delivery: Sendable {
         if let copy = archive.map({ "\($0)/\(timeline)/\(archived.name)" }), FileOperations.exists(copy) {
             try command(copy, flatName, cancellation)
         } else {
-            guard substitutes.isEmpty else { return .archived(substitutes: substitutes) }
+            guard substitutes.isEmpty || exposesGap else { return .archived(substitutes: substitutes) }
             _ = try openSource(cancellation)
             let (copy, partial) = (staging + "/" + archived.name, partialPath(in: staging))
             defer { for path in [copy, partial] { try? FileOperations.remove(path) } }
@@ -141,7 +144,7 @@ struct Delivery: Sendable {
             try command(copy, flatName, cancellation)
         }
         Failpoint.hit("archive.after-command")
-        return .archived(substitutes: [])
+        return .archived(substitutes: exposesGap ? substitutes : [])
     }
 
     /// Reads every page of a segment. Returns nil for a base snapshot, which was verified when it was made.

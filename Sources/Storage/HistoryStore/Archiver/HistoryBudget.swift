@@ -1,6 +1,23 @@
 import StateStore
 import StorageFiles
 
+/// A consequence of too small a budget. The member stores those that apply, because `etcliteutl status` does not know its flags.
+package enum HistoryShortage: String, CaseIterable, Sendable {
+    case limitedBySize, noBaseFits
+
+    private static let fileName = "/shortages"
+
+    package static func read(in history: String) -> [HistoryShortage] {
+        let lines = (FileOperations.readSmallFile(history + fileName) ?? []).split(separator: UInt8(ascii: "\n"))
+        return allCases.filter { shortage in lines.contains { $0.elementsEqual(shortage.rawValue.utf8) } }
+    }
+
+    static func store(_ shortages: [HistoryShortage], in history: String) throws(StorageError) {
+        guard !shortages.isEmpty else { return try FileOperations.remove(history + fileName) }
+        try FileOperations.replace(history + fileName, with: shortages.map { $0.rawValue + "\n" }.joined())
+    }
+}
+
 /// The space that the history may use.
 ///
 /// Its share is taken of the space that would be free without it, so the limit does not change when history is added or removed. The

@@ -26,6 +26,8 @@ final class Shipper {
     private var peers = ArchivePeers()
     /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
     private var receipts: [ArchiveReport.Receipt] = []
+    /// The number of segments that were left to other members since this one archived its last.
+    private var skipped = 0
     private var tail: Delivery.Tail?
     private var logEndAtStart: UInt64 = 0
     /// False while a shutdown or a `forget` waits for the archive.
@@ -160,6 +162,7 @@ final class Shipper {
                 host.report(.archiveGap(destination: flag, first: progress.end + 1, last: item.start))
             }
             isDropping = false
+            skipped = substitutes.isEmpty ? 0 : skipped + 1
         }
         if substitutes.isEmpty {
             // The same command may lead to another place on each host. The base makes this one restorable even then.
@@ -170,6 +173,7 @@ final class Shipper {
         } else {
             progress.add(substitutes, for: item, wallTime: time.wall)
             host.report(.archivedByPeer(item.file))
+            if case .command = destination, skipped == 1 { host.report(.commandLeftToPeer(first: item.start + 1)) }
         }
         store()
     }
@@ -219,7 +223,7 @@ final class Shipper {
             let delivery = Delivery(
                 item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
                 archive: settings.archiveDirectory, substitutes: substitutes,
-                lastIndex: max(logEndAtStart, contents.state.index, item.end))
+                lastIndex: max(logEndAtStart, contents.state.index, item.end), exposesGap: skipped == 1)
             switch destination {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }

@@ -23,6 +23,8 @@ final class SimulatedArchiver {
     private let outbox = Outbox()
     private var pending: [ArchiverWork] = []
     private var flushes = 0
+    /// The files that an `etcliteutl prune` on this host has chosen, and has yet to remove.
+    private var pruning: ArchivePruning?
 
     var mailbox: ArchiveMailbox { archiver.mailbox }
     private var world: World { loop.world }
@@ -107,23 +109,50 @@ final class SimulatedArchiver {
         try endIfPowerWasLost()
     }
 
-    /// Runs any of the pending work. The archive's host may lose power during a copy or after it, or be full.
+    /// Runs any of the pending work, and at times a step of an operator's pruning.
     private func runWork() throws(StorageError) {
         guard !pending.isEmpty else { return }
-        let (work, disk) = (pending.remove(at: loop.random.below(pending.count)), world.disk)
-        let restore = work.kind == .prune ? beginRestore() : nil
+        let work = pending.remove(at: loop.random.below(pending.count))
+        try perform(work.kind, work.run)
+        if archiveRetention > 0, loop.random.happens(pruning == nil ? 20 : 50) { try perform(.prune, pruneByCommand) }
+    }
+
+    private var archiveRetention: Int64 { world.settings.history?.archiveRetention ?? 0 }
+    private var timelinePath: String { "\(Self.volume)/\(Timeline(cluster: World.cluster, number: writer.progress.timeline))" }
+
+    /// Chooses files in one call and removes them in the next, so that writers and other pruners come in between.
+    private func pruneByCommand() {
+        do throws(StorageError) {
+            if let chosen = pruning.take() {
+                try chosen.removeFiles()
+                return world.count("archives pruned by command")
+            }
+            let retention = world.settings.plantedBug == .eagerPruning ? 0 : archiveRetention
+            let chosen = try ArchivePruning(ArchivedTimeline(timelinePath), retention: retention, now: loop.systemTime)
+            if !chosen.files.isEmpty { pruning = chosen }
+        } catch {
+            world.traceEvent("\(loop.id): etcliteutl prune: \(error)")
+            world.count("pruning failures")
+        }
+    }
+
+    /// The archive's host may lose power during the work or after it, or be full. A restore spans each removal.
+    private func perform(_ kind: ArchiverWork.Kind, _ work: () -> Void) throws(StorageError) {
+        let disk = world.disk
+        let restore = kind == .prune ? beginRestore() : nil
+        let names = restore == nil ? [] : FileOperations.names(in: timelinePath)
         defer {
-            if let restore {
+            if let restore, FileOperations.names(in: timelinePath) != names {
                 world.count("restores beside pruning")
                 world.checks.check { () throws(Violation) in try world.checks.history.finish(restore) }
             }
         }
         let hasFaults = !world.isCalm && !world.settings.faults.isEmpty
-        if hasFaults, work.kind != .base, loop.random.happens(10) {
+        if hasFaults, kind != .base, loop.random.happens(10) {
             disk.crash(Self.volume, afterCalls: loop.random.within(1...2), seed: loop.random.next())
         }
         disk.setFull(Self.volume, hasFaults && loop.random.happens(5))
-        work.run()
+        work()
         disk.setFull(Self.volume, false)
         disk.crash(Self.volume, afterCalls: 0, seed: 0)
         if hasFaults, loop.random.happens(10) { disk.crash(Self.volume, seed: loop.random.next()) }
@@ -131,10 +160,9 @@ final class SimulatedArchiver {
     }
 
     private func beginRestore() -> HistorySafety.Restore? {
-        let path = "\(Self.volume)/\(Timeline(cluster: World.cluster, number: writer.progress.timeline))"
         var restore: HistorySafety.Restore?
         world.checks.check { () throws(Violation) in
-            restore = try world.checks.history.beginRestore(from: path, retention: world.settings.history?.archiveRetention ?? 0)
+            restore = try world.checks.history.beginRestore(from: timelinePath, retention: archiveRetention)
         }
         return restore
     }
