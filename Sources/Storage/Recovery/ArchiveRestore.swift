@@ -51,7 +51,9 @@ package struct ArchiveRestore {
         for other in archive.directories where other != files.path {
             do throws(StorageError) {
                 let outline = try ArchivedTimeline(other, source: source).outline()
-                guard let end = outline.windows.last?.end else { throw outline.unreadable.last?.error ?? .rejected("it has no files") }
+                guard let end = outline.windows.last?.end else {
+                    throw outline.unreadable.last?.error ?? .rejected("it has no files")
+                }
                 ends.append(end)
             } catch { unreadable.append("\(other) is unreadable; it may be newer, and have revisions beyond the bump: \(error)") }
         }
@@ -74,7 +76,8 @@ package struct ArchiveRestore {
         var defects: [String]
         do throws(StorageError) {
             let outline = try files.outline()
-            defects = outline.unreadable.map { "not used: \($0.error)" } + outline.gaps.map { "the archive has a gap: \($0.text)" }
+            defects =
+                outline.unreadable.map { "not used: \($0.error)" } + outline.gaps.map { "the archive has a gap: \($0.text)" }
             if !outline.gaps.isEmpty { defects.append(HistoryDirectory.Gap.remedy) }
         } catch { defects = [error.description] }
         return defects + files.ignoredFileNotices + unreadableTimelines

@@ -175,7 +175,9 @@ struct SharedArchiveTests {
         }
         #expect(second.delivered.map(\.end) == [10, 30])
         #expect(try second.archived().gaps.count == 1)
-        for file in second.delivered { try FileOperations.copy(second.archive + "/" + file.name, to: first.archive + "/" + file.name) }
+        for file in second.delivered {
+            try FileOperations.copy(second.archive + "/" + file.name, to: first.archive + "/" + file.name)
+        }
         #expect(try first.archived().restorable.map { $0.start.index...$0.end.index } == [0...50])
     }
 

@@ -1,7 +1,7 @@
 import GoCompat
+import HistoryStore
 import Presentation
 import Recovery
-import Storage
 
 extension HistoryShortage {
     fileprivate var text: String {
