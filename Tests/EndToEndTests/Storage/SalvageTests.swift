@@ -209,10 +209,14 @@ struct SalvageTests {
         #expect(report.problems.contains { $0.contains("were not applied: 1 writes") }, "\(report.problems)")
     }
 
-    @Test func killedMemberIsSalvagedFromItsWALAndLog() throws {
+    @Test(arguments: [true, false]) func killedMemberIsSalvagedFromItsWALAndLog(hasFlushed: Bool) throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
+        let server = try Server(
+            testDir("data"), flags: ["--history-retention", "0"],
+            environment: hasFlushed ? [:] : ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
         let expected = try populate(server)
+        let state = server.directory + "/member/tree.db"
+        if hasFlushed { try #require(try eventually { try Program.sqlite3(state, "SELECT 1 FROM v3_keys").text.hasPrefix("1") }) }
         server.kill()
         let before = try Sample.fingerprint(server.directory)
         try #require(Files.size(server.directory + "/member/tree.db-wal") > 0)

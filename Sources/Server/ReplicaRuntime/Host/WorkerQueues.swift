@@ -114,7 +114,10 @@ final class WorkerQueues: LogQueue, StateQueue {
     func computeDigests() { submit(.digests) }
     func flushState() { submit(.flush) }
     func free(_ value: any Sendable) { threads?.flushWorker.free(value) }
-    func makeDurable(upTo index: Index) { threads?.flushWorker.submit(.makeDurable(upTo: index)) }
+    func makeDurable(upTo index: Index) {
+        threads?.applyWorker.submit(.flushEarly)
+        threads?.flushWorker.submit(.makeDurable(upTo: index))
+    }
     func holdRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.hold(revision) }
     func releaseRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.release(revision) }
 

@@ -37,6 +37,8 @@ final class ApplyWorker: @unchecked Sendable {
         case digests
         /// Flushes all applied changes and reports completion.
         case flush
+        /// Flushes without waiting for the buffer to age, because a log compaction needs its entries.
+        case flushEarly
         /// Flushes all applied changes, reclaims free space and calls the closure.
         case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
         /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is cancelled.
@@ -220,6 +222,7 @@ final class ApplyWorker: @unchecked Sendable {
         case .leaseKeys(let query): try read(query, &messages)
         case .digests: messages.append(.digests(stateMachine.digests()))
         case .expiry(let time): requestedExpiry = time
+        case .flushEarly: flushIfDue(isUrgent: true)
         case .flush: flushWaiters.append((stateMachine.applied.index, .flush))
         case .vacuum(let awaitsCompaction, let done):
             let compacted = awaitsCompaction ? stateMachine.revisions.compacted : 0

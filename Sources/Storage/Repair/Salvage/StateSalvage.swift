@@ -226,7 +226,8 @@ package final class StateSalvage {
         if let failure { throw failure }
     }
 
-    private func writeState(to path: String) throws(StorageError) {
+    /// Returns the position that the file records.
+    private func importState(at position: LogPosition, to path: String) throws(StorageError) -> LogPosition {
         let target = try StateImport(path)
         target.ttlClockOffset = metadata.ttlClockOffset
         target.set(metadata.access, members: metadata.members)
@@ -234,14 +235,21 @@ package final class StateSalvage {
         try keys.write(to: target, progress: progress)
         target.advance(toIndex: max(target.tree.index, mark.position.keysIndex))
         target.advance(toRevision: mark.position.revision, compacted: mark.position.revision > 1 ? mark.position.revision : 0)
-        let position = LogPosition(index: Index(mark.index), term: mark.term)
         try target.finish(at: position)
+        return target.applied
+    }
+
+    private func writeState(to path: String) throws(StorageError) {
+        let position = LogPosition(index: Index(mark.index), term: mark.term)
         report.reached = position.index
-        guard report.isVerified, metadata.isComplete, target.applied == position, let log,
-            (try? log.link(at: position.index))?.position == position
-        else { return }
-        let end = try lastApplicableIndex(in: log, after: position)
-        guard end > position.index else { return }
+        var end = position.index
+        if report.isVerified, metadata.isComplete, let log, (try? log.link(at: position.index))?.position == position {
+            end = try lastApplicableIndex(in: log, after: position)
+        }
+        // An import cannot end at index 0, where a member is until its first flush. A new file is that state.
+        if position.index > 0 || end == 0 {
+            guard try importState(at: position, to: path) == position, end > position.index else { return }
+        }
         report.reached = try StateCopy.catchUp(
             path, with: log, upTo: end, historyEvents: StateReader.defaultHistoryEvents, progress: progress
         ).applied.index
