@@ -26,10 +26,6 @@ typedef struct {
     sqlite3_int64 file_bytes;
     /* The offset of the last read. */
     sqlite3_int64 read_offset;
-    /* The read-ahead buffer, used only if no other connection writes the file. Valid until the next write. */
-    unsigned char *around;
-    int has_around;
-    sqlite3_int64 around_offset;
     /* Whether this connection has written the WAL, after which it no longer rebuilds the WAL index. */
     int is_written;
     /* The page size in the WAL header; 0 if this connection has neither written the header nor rebuilt the index. */
@@ -49,10 +45,6 @@ typedef struct vfs_file {
     /* For the only writer: the write and checkpoint locks are kept once acquired. `kept_locks` has one bit for each. */
     int keeps_locks;
     unsigned int kept_locks;
-    /* Set during a checkpoint that will copy all frames: adjacent page writes are coalesced in `wal.waiting`. */
-    int coalesces_pages;
-    /* Whether the buffered pages are index pages. */
-    int has_index_pages;
     int is_wal;
     /* WAL only: its main database. */
     struct vfs_file *database;
@@ -101,8 +93,6 @@ int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_in
 /* Read and overwrite bytes that SQLite has written, which may still be in the write buffer. */
 int etclite_wal_peek(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
 int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
-/* Buffers a write and coalesces it with adjacent ones. It may not reach the file until `etclite_wal_flush`. */
-int etclite_write_coalesced(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset);
 /* Writes out the buffer. Must precede any other operation on the file. */
 int etclite_wal_flush(vfs_file *file);
 void etclite_wal_free(vfs_file *file);

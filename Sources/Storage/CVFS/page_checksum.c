@@ -153,35 +153,19 @@ int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 of
     return read_parts_of_pages(file, buffer, amount, offset);
 }
 
-enum { COALESCED_PAGES_BYTES = 16 * 1024 };
-
-/* Judged by the first byte (sqlite.org/fileformat2.html#b_tree_pages); WITHOUT ROWID tables are indexes too. A wrong guess only
- * costs an extra write. */
-static int is_index_page(const unsigned char *page) { return page[0] == 0x02 || page[0] == 0x0a; }
-
-/* The kernel caches one write as one unit, and writes all of it back when any of its pages changes. Key pages change repeatedly
- * and the value pages between them never do, so the two kinds are not coalesced. */
-static int write_page(vfs_file *file, const void *page, int amount, sqlite3_int64 offset) {
-    if (!file->coalesces_pages) return file->real->pMethods->xWrite(file->real, page, amount, offset);
-    int result = is_index_page(page) == file->has_index_pages ? SQLITE_OK : etclite_wal_flush(file);
-    file->has_index_pages = is_index_page(page);
-    if (result == SQLITE_OK) result = etclite_write_coalesced(file, page, amount, offset);
-    return result != SQLITE_OK || file->wal.waiting_bytes < COALESCED_PAGES_BYTES ? result : etclite_wal_flush(file);
-}
-
 int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
     if (offset == 0 && amount >= HEADER_BYTES) {
         learn(file, buffer);
         if (((const unsigned char *)buffer)[WRITE_VERSION] != VERSION_WAL) file->is_sealed = 0;
     }
-    if (file->page_bytes == 0) return write_page(file, buffer, amount, offset);
+    if (file->page_bytes == 0) return file->real->pMethods->xWrite(file->real, buffer, amount, offset);
     /* A partial write would leave a wrong checksum. */
     if (!is_page(file, amount, offset)) return SQLITE_IOERR_WRITE;
     /* SQLite's buffer must not be modified. */
     unsigned char copy[PAGE_BYTES_MAX];
     memcpy(copy, buffer, (size_t)amount);
     etclite_page_encode(file, copy, (uint32_t)(offset / amount) + 1);
-    return write_page(file, copy, amount, offset);
+    return file->real->pMethods->xWrite(file->real, copy, amount, offset);
 }
 
 int etclite_page_checksum_is_present(sqlite3 *db) {

@@ -56,7 +56,7 @@ static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite
 static int file_truncate(sqlite3_file *base, sqlite3_int64 size) {
     will_overwrite(FILE_OF(base), size, INT64_MAX);
     int result = etclite_wal_flush(FILE_OF(base));
-    FILE_OF(base)->wal.file_bytes = FILE_OF(base)->wal.has_around = 0;
+    FILE_OF(base)->wal.file_bytes = 0;
     return result != SQLITE_OK ? result : REAL(base)->pMethods->xTruncate(REAL(base), size);
 }
 static int file_size(sqlite3_file *base, sqlite3_int64 *size) {

@@ -9,7 +9,7 @@
  * disk. */
 enum { COALESCED_BYTES_MAX = 120 * 1024 };
 
-enum { AROUND_BYTES = 64 * 1024, PIECE_BYTES = 64 * 1024 };
+enum { PIECE_BYTES = 64 * 1024 };
 
 enum { SMALL_COMMIT_BYTES = 2 * 1024, CACHE_PAGE_BYTES = 4096, GROWN_PAGES = 64 };
 
@@ -59,9 +59,9 @@ int etclite_wal_flush(vfs_file *file) {
     wal_writes *wal = &file->wal;
     if (wal->waiting_bytes == 0) return SQLITE_OK;
     int bytes = wal->waiting_bytes;
-    wal->waiting_bytes = wal->has_around = 0;
+    wal->waiting_bytes = 0;
     /* The log is the database without page checksums. `coalesces` is not set yet while it is being created. */
-    int is_synced_at_commits = file->is_wal && file->database->page_bytes == 0;
+    int is_synced_at_commits = file->database->page_bytes == 0;
     int result = is_synced_at_commits && ends_before(file, wal->waiting_offset + bytes)
         ? write_new_part(file, wal->waiting, bytes, wal->waiting_offset)
         : file->real->pMethods->xWrite(file->real, wal->waiting, bytes, wal->waiting_offset);
@@ -98,12 +98,12 @@ int etclite_wal_patch(vfs_file *file, const void *buffer, int amount, sqlite3_in
         memcpy(file->wal.waiting + (offset - file->wal.waiting_offset), buffer, (size_t)amount);
         return SQLITE_OK;
     }
-    file->wal.has_around = 0;
     int result = flush_if_overlapping(file, amount, offset);
     return result != SQLITE_OK ? result : file->real->pMethods->xWrite(file->real, buffer, amount, offset);
 }
 
-int etclite_write_coalesced(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
+/* Buffers a write with the adjacent ones. It may not reach the file until `etclite_wal_flush`. */
+static int write_coalesced(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
     wal_writes *wal = &file->wal;
     if (wal->waiting == NULL) {
         wal->waiting = malloc(COALESCED_BYTES_MAX);
@@ -123,10 +123,10 @@ int etclite_write_coalesced(vfs_file *file, const void *buffer, int amount, sqli
  * written twice. */
 static int write_in_pieces(vfs_file *file, const unsigned char *buffer, int amount, sqlite3_int64 offset) {
     int first = PIECE_BYTES - (int)(offset % PIECE_BYTES);
-    if (amount < first) return etclite_write_coalesced(file, buffer, amount, offset);
-    int result = etclite_write_coalesced(file, buffer, first, offset);
+    if (amount < first) return write_coalesced(file, buffer, amount, offset);
+    int result = write_coalesced(file, buffer, first, offset);
     if (result == SQLITE_OK) result = etclite_wal_flush(file);
-    return result != SQLITE_OK || amount == first ? result : etclite_write_coalesced(file, buffer + first, amount - first, offset + first);
+    return result != SQLITE_OK || amount == first ? result : write_coalesced(file, buffer + first, amount - first, offset + first);
 }
 
 /* SQLite writes each frame as a header and a page, and the system call costs more than the bytes. No reader sees a frame before
@@ -139,7 +139,7 @@ int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_in
     if (offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
     int more_follows = is_frame_header || wal->is_in_frame;
     wal->is_in_frame = 0;
-    int result = wal->coalesces ? etclite_write_coalesced(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
+    int result = wal->coalesces ? write_coalesced(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
     if (result != SQLITE_OK) return result;
     wal->is_in_frame = is_frame_header && big_endian_32((const unsigned char *)buffer + 4) == 0;
     return more_follows || wal->coalesces ? SQLITE_OK : etclite_wal_flush(file);
@@ -152,53 +152,19 @@ void etclite_wal_coalesce(sqlite3 *db) {
 
 /* --- Reading --- */
 
-/* Read-ahead: deleting long entries reads each of their pages, and pages of one commit are adjacent. Returns SQLITE_NOTFOUND if
- * the read is near the end of the file or spans two blocks. */
-static int read_around(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
-    wal_writes *wal = &file->wal;
-    sqlite3_int64 start = offset / AROUND_BYTES * AROUND_BYTES;
-    if (offset + amount > start + AROUND_BYTES) return SQLITE_NOTFOUND;
-    if (start != wal->around_offset || !wal->has_around) {
-        if (wal->around == NULL) wal->around = malloc(AROUND_BYTES);
-        if (wal->around == NULL) return SQLITE_NOTFOUND;
-        int result = file->real->pMethods->xRead(file->real, wal->around, AROUND_BYTES, start);
-        wal->has_around = result == SQLITE_OK;
-        wal->around_offset = start;
-        if (result != SQLITE_OK) return result == SQLITE_IOERR_SHORT_READ ? SQLITE_NOTFOUND : result;
-    }
-    memcpy(buffer, wal->around + (offset - start), (size_t)amount);
-    return SQLITE_OK;
-}
-
-/* To rebuild the WAL index, SQLite reads the header and then all frames in sequence. It holds all locks meanwhile, and the only
- * writer keeps them afterwards (`etclite_wal_lock`), so no other connection can invalidate the read-ahead buffer. */
-static int read_for_index(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
-    if (offset == 0) file->wal.has_around = 0;
-    int result = read_around(file, buffer, amount, offset);
-    if (result == SQLITE_NOTFOUND) result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
-    if (result == SQLITE_OK && offset == 0) note_header(&file->wal, buffer);
-    return result;
-}
-
 int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
     wal_writes *wal = &file->wal;
     wal->read_offset = offset;
     /* Flush only on overlap: other buffered data may be left from a rolled-back transaction. */
     int flushed = flush_if_overlapping(file, amount, offset);
     if (flushed != SQLITE_OK) return flushed;
-    /* A writer also reads whole frames, to recompute their checksums. */
-    if (!wal->is_written && ((offset == 0 && amount == WAL_HEADER_BYTES) || (wal->page_bytes > 0 && amount == FRAME_HEADER_BYTES + wal->page_bytes)))
-        return read_for_index(file, buffer, amount, offset);
-    if (wal->coalesces && amount == wal->page_bytes) {
-        int result = read_around(file, buffer, amount, offset);
-        if (result != SQLITE_NOTFOUND) return result;
-    }
-    return file->real->pMethods->xRead(file->real, buffer, amount, offset);
+    int result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
+    if (result == SQLITE_OK && !wal->is_written && offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
+    return result;
 }
 
 void etclite_wal_free(vfs_file *file) {
     free(file->wal.waiting);
-    free(file->wal.around);
     file->wal = (wal_writes){0};
 }
 
@@ -249,22 +215,6 @@ int etclite_wal_sync(sqlite3 *db) {
     return wal == NULL ? SQLITE_OK : wal->pMethods->xSync(wal, SQLITE_SYNC_NORMAL);
 }
 
-/* After a complete checkpoint SQLite truncates and syncs the file, which flushes the buffer and reports errors. After a partial
- * one it does neither, so coalescing is safe only if no reader blocks. SQLite probes each reader's lock before copying
- * (sqlite.org/walformat.html#wal_locks). A later reader cannot block: with a single writer, it sees the latest commit. */
-void etclite_wal_coalesce_pages(sqlite3 *db) {
-    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
-    if (database != NULL) database->coalesces_pages = database->kept_locks >> WRITE_LOCK & 1;
-}
-
-int etclite_wal_pages_left(sqlite3 *db) {
-    vfs_file *database = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
-    if (database == NULL) return 0;
-    int left = database->wal.waiting_bytes;
-    database->coalesces_pages = database->wal.waiting_bytes = 0;
-    return left;
-}
-
 /* --- Locks --- */
 
 int etclite_wal_lock(vfs_file *file, int offset, int count, int flags) {
@@ -274,7 +224,6 @@ int etclite_wal_lock(vfs_file *file, int offset, int count, int flags) {
     while (count > 0 && file->kept_locks >> offset & 1) offset++, count--;
     if (count == 0) return SQLITE_OK;
     int result = real->xShmLock(file->real, offset, count, flags);
-    if (result != SQLITE_OK) file->coalesces_pages = 0;
     if (result != SQLITE_OK || !(flags & SQLITE_SHM_LOCK)) return result;
     if (offset <= CHECKPOINT_LOCK) file->kept_locks |= 1u << offset;
     /* A connection that cannot write must not checkpoint either. */

@@ -202,16 +202,8 @@ package final class Connection {
         var copied: Int32 = 0
         sqlite3_busy_timeout(handle, timeoutMilliseconds)
         defer { sqlite3_busy_timeout(handle, ConnectionProfile.durableWriter.busyTimeoutMilliseconds) }
-        etclite_wal_coalesce_pages(handle)
         let result = sqlite3_wal_checkpoint_v2(handle, nil, mode.constant, &frames, &copied)
-        let unwrittenBytes = etclite_wal_pages_left(handle)
         guard result == SQLITE_OK || result & 0xff == SQLITE_BUSY else { throw makeError(result, sql: "checkpoint") }
-        guard unwrittenBytes == 0 else {
-            throw SQLiteError(
-                extendedCode: SQLITE_IOERR,
-                message: "\(unwrittenBytes) bytes of pages were reported as checkpointed but not written", file: path,
-                sql: "checkpoint")
-        }
         // A concurrent checkpoint by another connection leaves both counts at -1. The result must not be complete in that case.
         return Checkpoint(frames: Int(max(frames, 0)), copied: result == SQLITE_OK ? Int(max(copied, 0)) : Int(copied))
     }

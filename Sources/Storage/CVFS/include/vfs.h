@@ -130,11 +130,4 @@ int etclite_wal_commit_pages(struct sqlite3 *db, const uint32_t *numbers, const 
 /* Syncs the WAL, if it is open. Returns a SQLite result code. */
 int etclite_wal_sync(struct sqlite3 *db);
 
-/* Makes the next checkpoint coalesce writes of adjacent pages, unless a reader blocks it. */
-void etclite_wal_coalesce_pages(struct sqlite3 *db);
-
-/* Call after that checkpoint. Returns the bytes that are buffered but not written. A failed checkpoint may leave some, which
- * the next one copies again; a successful one must not. */
-int etclite_wal_pages_left(struct sqlite3 *db);
-
 #endif
