@@ -60,8 +60,8 @@ CREATE TABLE install(
 CREATE VIEW entries AS
 SELECT "index",
        term,
-       CASE kind WHEN 0 THEN 'empty' WHEN 1 THEN 'keys' WHEN 2 THEN 'membership' WHEN 3 THEN 'access'
-           WHEN 4 THEN 'revisions' WHEN 5 THEN 'rangeAccess' WHEN 6 THEN 'clock'
+       CASE kind WHEN 0 THEN 'empty' WHEN 1 THEN 'v2' WHEN 2 THEN 'membership' WHEN 3 THEN 'v2Auth'
+           WHEN 4 THEN 'v3' WHEN 5 THEN 'v3Auth' WHEN 6 THEN 'clock'
            ELSE 'kind ' || kind END AS kind,
        CASE kind
            WHEN 1 THEN CASE operation

@@ -39,10 +39,22 @@ struct DocumentationTests {
 
     @Test("Sources, tools and documents use no retired word")
     func retiredWordsAreAbsent() throws {
-        let retired = ["whoever", "somebody", "anew", "in vain", "cellar", "corridor", "desk", "door", "hindrance"]
+        let retired = [
+            "whoever", "somebody", "anew", "in vain", "cellar", "corridor", "desk", "door", "hindrance", "refuse", "refused",
+            "refusal", "damage", "damaged", "rangeAccess",
+        ]
+        // The terms of TCP and HTTP/2, and the directory `member/damaged`.
+        let exceptions = [
+            "connection refused", "refused connection", "isRefused", "allRefused", "refusedURLs", "refusedStream", "/damaged",
+            "damaged/",
+        ]
         let words = retired + retired.map { $0.prefix(1).uppercased() + $0.dropFirst() }
         for file in try (code(in: ["Sources", "tools"]) + Self.documents).map(SearchableFile.init) {
-            for word in words where file.contains(word: word) { Issue.record("\(file.path) uses \"\(word)\"") }
+            for word in words where file.contains(word: word) {
+                let text = exceptions.reduce(try SourceTree.text(file.path)) { $0.replacingOccurrences(of: $1, with: " ") }
+                let rest = SearchableFile(path: file.path, bytes: Array(text.utf8))
+                if rest.contains(word: word) { Issue.record("\(file.path) uses \"\(word)\"") }
+            }
         }
     }
 

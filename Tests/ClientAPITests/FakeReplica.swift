@@ -110,7 +110,7 @@ final class FakeReplica: V2Backend {
         case .success(let event):
             completion(.applied(event))
             publish([event])
-        case .failure(let error): completion(.refused(error, index: tree.index))
+        case .failure(let error): completion(.rejected(error, index: tree.index))
         }
     }
 
@@ -153,7 +153,7 @@ final class FakeReplica: V2Backend {
         switch tree.get(path, recursive: recursive) {
         case .success(.file(let node)): return .file(node)
         case .success(.directory): return nil
-        case .failure(let error): return .refused(error)
+        case .failure(let error): return .rejected(error)
         }
     }
 
@@ -172,10 +172,10 @@ final class FakeReplica: V2Backend {
         switch tree.get(path, recursive: recursive) {
         case .success(.directory(let node, let lines)) where lines.count > maxListingNodes:
             let encoder = encoder as? any ListingEncoding<ByteBuffer>
-            let outcome = encoder.map { ReadResult.Outcome.listed(file(node, at: path, lines, $0)) } ?? .refused(.notAFile(path))
+            let outcome = encoder.map { ReadResult.Outcome.listed(file(node, at: path, lines, $0)) } ?? .rejected(.notAFile(path))
             completion(ReadResult(outcome, index: tree.index))
         case .success(let reading): completion(ReadResult(.found(reading), index: tree.index))
-        case .failure(let error): completion(ReadResult(.refused(error), index: tree.index))
+        case .failure(let error): completion(ReadResult(.rejected(error), index: tree.index))
         }
         return .completed
     }
@@ -243,7 +243,7 @@ final class FakeReplica: V2Backend {
         if case .add(_, true) = change { startingMembers += 1 }
         switch change {
         case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }): completion(.urlExists)
-        case .add: completion(.refused("etcdserver: this version does not support member changes"))
+        case .add: completion(.rejected("etcdserver: this version does not support member changes"))
         case .remove(let id), .update(let id, _):
             guard let member = members.first(where: { $0.id == id }) else { return completion(.unknown) }
             if member.isLearner {
@@ -254,7 +254,7 @@ final class FakeReplica: V2Backend {
                 return completion(.done(nil))
             }
             if case .update(_, member.peerURLs) = change { return completion(.done(nil)) }
-            completion(.refused("etcdserver: this version does not support member changes"))
+            completion(.rejected("etcdserver: this version does not support member changes"))
         }
     }
 
@@ -269,7 +269,7 @@ final class FakeReplica: V2Backend {
         case .success(let outcome):
             onAuthChange?()
             completion(.done(outcome))
-        case .failure(let error): completion(.refused(error))
+        case .failure(let error): completion(.rejected(error))
         }
     }
 
@@ -283,7 +283,7 @@ final class FakeReplica: V2Backend {
             if case .loggedIn(let user, let digest) = outcome { tokens[digest] = user.name }
             onAuthChange?()
             completion(.done(outcome))
-        case .failure(let error): completion(.refused(error))
+        case .failure(let error): completion(.rejected(error))
         }
     }
 

@@ -62,7 +62,7 @@ final class FakeStore {
         if !applied.events.isEmpty { feedAll() }
         switch applied.outcome {
         case .success(let outcome): return .done(outcome, revision: revision)
-        case .failure(let error): return .refused(error, revision: revision)
+        case .failure(let error): return .rejected(error, revision: revision)
         }
     }
 
@@ -236,7 +236,7 @@ extension FakeReplica: MaintenanceBackend {
 
     func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
         let (current, compacted) = revisions
-        if revision > current { return completion(.refused(.futureRevision, revision: current)) }
+        if revision > current { return completion(.rejected(.futureRevision, revision: current)) }
         var hash: UInt32 = 2_166_136_261
         for state in states where revision == 0 || state.modified <= revision {
             for byte in state.key + state.value { hash = (hash ^ UInt32(byte)) &* 16_777_619 }

@@ -64,7 +64,7 @@ struct V2AuthTests {
 
     @Test("Every method on every kind of key is allowed or denied according to the rules")
     func keyRequestsFollowPermissionRules() throws {
-        var counts = (allowed: 0, refused: 0)
+        var counts = (allowed: 0, rejected: 0)
         for actor in Actor.allCases {
             for key in [
                 "/own/key", "/own/key/", "/own", "/own/", "/own/_h/k", "/ownership", "/other/key", "/pub/a", "/pub", "/", "",
@@ -87,7 +87,7 @@ struct V2AuthTests {
                             counts.allowed += 1
                             #expect(response.status != 401, "\(details)")
                         } else {
-                            counts.refused += 1
+                            counts.rejected += 1
                             #expect(
                                 response.status == 401 && response.contains("X-Etcd-Index: 0")
                                     && response.contains("X-Etcd-Cluster-Id:"), "\(details)")
@@ -101,7 +101,7 @@ struct V2AuthTests {
                 }
             }
         }
-        #expect(counts.allowed > 150 && counts.refused > 600, "\(counts)")
+        #expect(counts.allowed > 150 && counts.rejected > 600, "\(counts)")
     }
 
     @Test(

@@ -52,7 +52,7 @@ struct PeerMessageCodecTests {
                     + payloadHex
             ),
             (raft(.appendAccepted(matched: 9)), "0106" + endpoints + "ac02" + "09"),
-            (raft(.appendRefused(previous: 9, hint: position(8, 1))), "0107" + endpoints + "ac02" + "09" + "0801"),
+            (raft(.appendRejected(previous: 9, hint: position(8, 1))), "0107" + endpoints + "ac02" + "09" + "0801"),
             (raft(.heartbeat(round: 1, commit: 2)), "0108" + endpoints + "ac02" + "0102"),
             (raft(.heartbeatReply(round: 1)), "0109" + endpoints + "ac02" + "01"),
             (raft(.readIndex(context: 3)), "010a" + endpoints + "ac02" + "0300000000000000"),
@@ -220,7 +220,7 @@ enum RandomMessages {
             .preVote(last: position(&generator)), .preVoteReply(granted: flag),
             .vote(last: position(&generator), isTransfer: flag), .voteReply(granted: flag),
             .appendAccepted(matched: Index(number(&generator))),
-            .appendRefused(previous: Index(number(&generator)), hint: position(&generator)),
+            .appendRejected(previous: Index(number(&generator)), hint: position(&generator)),
             .heartbeat(round: number(&generator), commit: Index(number(&generator))),
             .heartbeatReply(round: number(&generator)), .readIndex(context: number(&generator)),
             .readIndexReply(context: number(&generator), index: flag ? Index(number(&generator)) : nil), .timeoutNow,

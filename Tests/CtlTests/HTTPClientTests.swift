@@ -117,9 +117,9 @@ struct HTTPClientTests {
             throws: HTTPClientError.connectFailed(
                 address: "127.0.0.1:\(port)", reason: "connect: connection refused")
         ) { try await client.response(to: get("http://127.0.0.1:\(port)")) }
-        let refused = HTTPClientError.connectFailed(address: "h:1", reason: "connect: connection refused")
-        #expect(refused.description == "dial tcp h:1: connect: connection refused")
-        #expect(refused.isConnectFailure)
+        let rejected = HTTPClientError.connectFailed(address: "h:1", reason: "connect: connection refused")
+        #expect(rejected.description == "dial tcp h:1: connect: connection refused")
+        #expect(rejected.isConnectFailure)
 
         let cases: [(StubServer.StubResponse, HTTPClientError)] = [
             (.bytes(""), .closedEarly(headReceived: false)),

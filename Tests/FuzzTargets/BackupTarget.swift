@@ -32,7 +32,7 @@ extension FuzzTarget {
     static let salvage = FuzzTarget(name: "salvage") {
         let file = try validBackup.get()
         return try [
-            [0, 0, 0] + bytes("SQLite format 3"), [0, 9, 0] + bytes("damage"),
+            [0, 0, 0] + bytes("SQLite format 3"), [0, 9, 0] + bytes("corruption"),
             file.edit("nodes", "parent", kind: 2, to: bytes("x")), file.edit("nodes", "name", kind: 2, to: []),
             file.edit("nodes", "created", kind: 1, to: [99]), file.edit("nodes", "dir", kind: 1, to: [1]),
             file.edit("nodes", "modified", kind: 1, to: [1, 0, 0, 0, 0]),

@@ -144,7 +144,7 @@ private enum PeerSeeds {
         let position = LogPosition(index: 4, term: 2)
         let entry = EntryHeader(position: LogPosition(index: 5, term: 2), change: .addVoter(from))
         let others: [PeerMessage] = [
-            raft(.vote(last: position, isTransfer: true)), raft(.appendRefused(previous: 3, hint: position)),
+            raft(.vote(last: position, isTransfer: true)), raft(.appendRejected(previous: 3, hint: position)),
             raft(.readIndexReply(context: 1, index: 4)), raft(.append(previous: position, entries: [entry], commit: 4), [.empty]),
             .denied(from: from, to: to, term: 2, request: 1),
             .leaseResponse(from: from, to: to, term: 2, number: 1, .alive(granted: 9, remaining: 3)),

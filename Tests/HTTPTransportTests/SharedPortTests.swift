@@ -98,7 +98,7 @@ struct SharedPortTests {
         #expect(try server.eventually { listener, _ in listener.connectionCount == 0 })
     }
 
-    @Test("Secondary-protocol connections are never evicted: a port full of them refuses new ones")
+    @Test("Secondary-protocol connections are never evicted: a port full of them rejects new ones")
     func secondaryConnectionsAreNeverEvicted() throws {
         var limits = HTTPServerLimits()
         limits.maxConnections = 2
@@ -111,7 +111,7 @@ struct SharedPortTests {
         let tooMany = try server.client()
         #expect(try tooMany.receiveAll() == "")
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 2)
-        #expect(try server.onLoop { listener, _ in listener.refusedConnectionsTotal } == 1)
+        #expect(try server.onLoop { listener, _ in listener.rejectedConnectionsTotal } == 1)
         withExtendedLifetime(secondaries) {}
     }
 
@@ -185,7 +185,7 @@ struct SharedPortTests {
             #expect(try client.receiveResponse().hasSuffix("get /a none 0"))
             clients.append(client)
         }
-        #expect(try server.onLoop { listener, _ in listener.refusedConnectionsTotal } == 0)
+        #expect(try server.onLoop { listener, _ in listener.rejectedConnectionsTotal } == 0)
         withExtendedLifetime(clients) {}
     }
 
@@ -204,7 +204,7 @@ struct SharedPortTests {
             return (silent, late)
         }
         #expect(try late.receive(1) == Array("B".utf8))
-        #expect(try server.onLoop { listener, _ in listener.refusedConnectionsTotal } == 0)
+        #expect(try server.onLoop { listener, _ in listener.rejectedConnectionsTotal } == 0)
         for client in silent { #expect(try client.receiveAll() == "") }
     }
 }

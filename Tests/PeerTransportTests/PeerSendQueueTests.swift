@@ -171,7 +171,7 @@ struct ReentranceTests {
 
 @Suite("Peer failure detection")
 struct FailureDetectorTests {
-    @Test("A peer is reported down once per outage, after it was up, disconnected and refused on every address")
+    @Test("A peer is reported down once per outage, after it was up, disconnected and closed on every address")
     func peerIsReportedDownOncePerOutage() {
         var detector = FailureDetector()
         var results = [detector.recordDialRound(allRefused: true)]

@@ -196,7 +196,7 @@ struct MembershipTests {
         let changes: [(Index, ConfigurationChange)] = [(1, .addVoter(1)), (2, .addVoter(2))]
         var harness = RaftHarness(voters: [], term: 1, commit: 2, log: log([1, 1]), changes: changes, applied: 2)
         harness.becomeLeader()
-        let resent = harness.receive(2, 2, .appendRefused(previous: 3, hint: .origin)).sent(to: 2)
+        let resent = harness.receive(2, 2, .appendRejected(previous: 3, hint: .origin)).sent(to: 2)
         var expected = entries(from: 1, [1, 1, 2])
         expected[0].change = .addVoter(1)
         expected[1].change = .addVoter(2)

@@ -78,7 +78,7 @@ struct LeaderTests {
         harness.persistAll()
         harness.receive(2, 8, .voteReply(granted: true))
         // The peer's terms are 1 1 1 1 1 1 1 …, with nothing from terms 4 to 6.
-        let output = harness.receive(2, 8, .appendRefused(previous: 7, hint: at(7, in: 1)))
+        let output = harness.receive(2, 8, .appendRejected(previous: 7, hint: at(7, in: 1)))
         #expect(
             output.sent(to: 2)
                 == [.append(previous: at(1, in: 1), entries: entries(from: 2, [4, 4, 4, 5, 5, 6, 8]), commit: 1)])
@@ -92,7 +92,7 @@ struct LeaderTests {
         harness.sleep()
         let output = harness.receive(2, 1, .heartbeatReply(round: 1))
         #expect(output.sent(to: 2) == [.append(previous: at(2, in: 1), entries: [], commit: 1)])
-        let again = harness.receive(2, 1, .appendRefused(previous: 2, hint: at(1, in: 1)))
+        let again = harness.receive(2, 1, .appendRejected(previous: 2, hint: at(1, in: 1)))
         #expect(again.sent(to: 2) == [.append(previous: at(1, in: 1), entries: entries(from: 2, [1]), commit: 1)])
     }
 
@@ -149,11 +149,11 @@ struct LeaderTests {
         harness.persistAll()
         harness.receive(3, 1, .appendAccepted(matched: 3))
         // Messages were reordered, so 40 arrives before 4. The leader probes again for the match point.
-        let probes = harness.receive(3, 1, .appendRefused(previous: 40, hint: at(3, in: 1))).sent(to: 3)
+        let probes = harness.receive(3, 1, .appendRejected(previous: 40, hint: at(3, in: 1))).sent(to: 3)
         #expect(probes.count == 1)
         // The other appends in flight are rejected too, and trigger no resends.
         for stale in 20...60 as ClosedRange<UInt64> {
-            #expect(harness.receive(3, 1, .appendRefused(previous: Index(stale), hint: at(3, in: 1))).sent(to: 3).isEmpty)
+            #expect(harness.receive(3, 1, .appendRejected(previous: Index(stale), hint: at(3, in: 1))).sent(to: 3).isEmpty)
         }
         var matched: UInt64 = 4
         var sent: [Int] = []
@@ -175,7 +175,7 @@ struct LeaderTests {
         harness.propose(4)
         harness.persistAll()
         harness.receive(2, 1, .appendAccepted(matched: 5))
-        let output = harness.receive(2, 1, .appendRefused(previous: 5, hint: .origin))
+        let output = harness.receive(2, 1, .appendRejected(previous: 5, hint: .origin))
         #expect(output.sent(to: 2) == [.append(previous: .origin, entries: entries(from: 1, [1, 1, 1, 1, 1]), commit: 1)])
         harness.receive(3, 1, .appendAccepted(matched: 5))
         #expect(harness.core.committed == 1, "member 2 lost its log, so only two of five have the entries")
@@ -249,11 +249,11 @@ struct FollowerTests {
     func rejectionHintsAtLastPossibleMatch() {
         var harness = RaftHarness(term: 5, commit: 0, log: log([1, 1, 2, 2, 5]))
         let gap = harness.receive(2, 5, .append(previous: at(9, in: 5), entries: [], commit: 0)).send
-        #expect(gap.map(\.body) == [.appendRefused(previous: 9, hint: at(5, in: 5))])
+        #expect(gap.map(\.body) == [.appendRejected(previous: 9, hint: at(5, in: 5))])
         let conflict = harness.receive(2, 5, .append(previous: at(4, in: 4), entries: entries(from: 5, [5]), commit: 0)).send
-        #expect(conflict.map(\.body) == [.appendRefused(previous: 4, hint: at(4, in: 2))])
+        #expect(conflict.map(\.body) == [.appendRejected(previous: 4, hint: at(4, in: 2))])
         let older = harness.receive(2, 5, .append(previous: at(4, in: 1), entries: [], commit: 0)).send
-        #expect(older.map(\.body) == [.appendRefused(previous: 4, hint: at(2, in: 1))])
+        #expect(older.map(\.body) == [.appendRejected(previous: 4, hint: at(2, in: 1))])
     }
 
     @Test("An append below the commit index or the compaction point is accepted up to the commit index")
@@ -275,7 +275,7 @@ struct FollowerTests {
         var harness = RaftHarness(term: 2, commit: 3, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
         let output = harness.receive(2, 2, .heartbeat(round: 1, commit: 9))
         #expect(output.committed == nil && harness.core.committed == 3)
-        #expect(output.send.map(\.body) == [.heartbeatReply(round: 1), .appendRefused(previous: 9, hint: at(3, in: 1))])
+        #expect(output.send.map(\.body) == [.heartbeatReply(round: 1), .appendRejected(previous: 9, hint: at(3, in: 1))])
         harness.receive(2, 2, .append(previous: at(3, in: 1), entries: entries(from: 4, [2]), commit: 9))
         #expect(harness.persist().committed == 4)
         // The entries after the compaction point come from a deposed leader. Different entries were committed at those indexes.
@@ -339,7 +339,7 @@ enum MessageFuzzer {
         case 3: .voteReply(granted: generator.once(in: 2))
         case 4, 5, 6, 7: append(&generator)
         case 8: .appendAccepted(matched: Index(number(&generator)))
-        case 9: .appendRefused(previous: Index(number(&generator)), hint: position(&generator))
+        case 9: .appendRejected(previous: Index(number(&generator)), hint: position(&generator))
         case 10: .heartbeat(round: number(&generator), commit: Index(number(&generator)))
         case 11: .heartbeatReply(round: number(&generator))
         case 12: .readIndexReply(context: number(&generator), index: Index(number(&generator)))

@@ -126,7 +126,7 @@ struct SnapshotSenderTests {
 
     private func leaderAfterRejection() -> (RaftHarness, CoreOutput) {
         var harness = leader()
-        let output = harness.receive(3, 3, .appendRefused(previous: 12, hint: at(5, in: 1)))
+        let output = harness.receive(3, 3, .appendRejected(previous: 12, hint: at(5, in: 1)))
         return (harness, output)
     }
 
@@ -142,9 +142,9 @@ struct SnapshotSenderTests {
     @Test("A conflict exactly at the compaction point requires a snapshot")
     func conflictAtCompactionPointRequiresSnapshot() {
         var harness = leader()
-        let first = harness.receive(3, 3, .appendRefused(previous: 12, hint: at(12, in: 1)))
+        let first = harness.receive(3, 3, .appendRejected(previous: 12, hint: at(12, in: 1)))
         #expect(first.sent(to: 3).first == .append(previous: at(10, in: 2), entries: entries(from: 11, [2, 2, 3]), commit: 13))
-        #expect(harness.receive(3, 3, .appendRefused(previous: 10, hint: at(10, in: 1))).needSnapshot == [3])
+        #expect(harness.receive(3, 3, .appendRejected(previous: 10, hint: at(10, in: 1))).needSnapshot == [3])
     }
 
     @Test("An installed snapshot counts as matched, and replication resumes after it")
@@ -160,7 +160,7 @@ struct SnapshotSenderTests {
         var (harness, _) = leaderAfterRejection()
         let output = harness.step(.snapshotSent(3, at(12, in: 2), succeeded: true))
         #expect(output.send.isEmpty && output.needSnapshot.isEmpty)
-        #expect(harness.receive(3, 3, .appendRefused(previous: 12, hint: at(5, in: 1))).needSnapshot.isEmpty)
+        #expect(harness.receive(3, 3, .appendRejected(previous: 12, hint: at(5, in: 1))).needSnapshot.isEmpty)
     }
 
     @Test("Without an installation report for an election timeout, the leader probes after the snapshot")

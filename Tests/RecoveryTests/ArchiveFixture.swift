@@ -179,7 +179,7 @@ struct ArchivingMember {
     static func base(_ index: UInt64) -> String { "/" + HistoryFile(.base(index: index), member: MemberID(1)).name }
 
     /// Flips a bit in the root page of a table, which is read only when the table is.
-    static func damage(table: String, of file: String) throws {
+    static func corrupt(table: String, of file: String) throws {
         let connection = try Connection(file, as: .immutable)
         let page = Int(try connection.integer("SELECT rootpage FROM sqlite_schema WHERE name = '\(table)'") ?? 0)
         connection.close()

@@ -119,12 +119,12 @@ struct ArchiveLifeCycleTests {
         #expect(try archive.pruning(seconds: 15, now: 0).files == [])
     }
 
-    @Test func damagedOrForeignBaseStopsPruning() throws {
+    @Test func corruptOrForeignBaseStopsPruning() throws {
         let (archive, name) = (try CompressedArchive(), ArchivingMember.base(30))
         let forked = try ArchivingMember(archive.scratch("b"), ModelLog(fork: 20)).directory.history + name
-        let damaged = archive.scratch("a/member/history") + name
-        try ArchivingMember.damage(table: "revisions", of: damaged)
-        for file in [forked, damaged] {
+        let corrupt = archive.scratch("a/member/history") + name
+        try ArchivingMember.corrupt(table: "revisions", of: corrupt)
+        for file in [forked, corrupt] {
             try archive.replace(name, with: file)
             let text = failure { try archive.pruning(seconds: 15) }
             #expect(text.contains("nothing was removed") && text.contains(archive.path + name + ".zst"), "\(text)")
@@ -132,7 +132,7 @@ struct ArchiveLifeCycleTests {
         try archive.expectRestore(ArchiveRestore(archive.path, to: .index(35)), gives: 35)
     }
 
-    @Test func partOfAnArchiveIsRefusedWithTheAdviceToMerge() throws {
+    @Test func partOfAnArchiveIsRejectedWithTheAdviceToMerge() throws {
         let archive = try CompressedArchive()
         try FileOperations.remove(archive.path + ArchivingMember.segment(57, 58) + ".zst")
         #expect(failure { try ArchiveRestore(archive.path) }.contains("copy the files of all hosts"))

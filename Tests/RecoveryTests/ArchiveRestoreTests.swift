@@ -96,9 +96,9 @@ struct ArchiveRestoreTests {
     }
 }
 
-@Suite("Damaged archives give an error and never a wrong state")
-struct DamagedArchiveTests {
-    enum Damage: CaseIterable {
+@Suite("Corrupt archives give an error and never a wrong state")
+struct CorruptArchiveTests {
+    enum Corruption: CaseIterable {
         case truncated, halfPage, empty, garbage, flippedHeader, flippedEntry, flippedStates, missing, renamed, otherCluster
         case otherTimeline, forked
     }
@@ -109,20 +109,20 @@ struct DamagedArchiveTests {
 
     init() throws { timeline = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive")) }
 
-    private func apply(_ damage: Damage, to name: String) throws {
+    private func apply(_ corruption: Corruption, to name: String) throws {
         let (file, bytes) = (timeline + name, try Files.read(timeline + name))
         func replace(with log: ModelLog, cluster: UInt64 = 99) throws {
             let other = try ArchivingMember(scratch("other"), log, cluster: cluster)
             try FileOperations.rename(other.directory.history + name, to: file)
         }
-        switch damage {
+        switch corruption {
         case .truncated: try Files.write(Array(bytes.dropLast(4096)), to: file)
         case .halfPage: try Files.write(Array(bytes.dropLast(100)), to: file)
         case .empty: try Files.write([], to: file)
         case .garbage: try Files.write(Array(repeating: 7, count: 9000), to: file)
         case .flippedHeader: try Files.write(bytes[..<20] + [bytes[20] ^ 8] + bytes[21...], to: file)
-        case .flippedEntry: try ArchivingMember.damage(table: name.hasPrefix("/log") ? "log" : "revisions", of: file)
-        case .flippedStates: try ArchivingMember.damage(table: name.hasPrefix("/log") ? "states" : "state", of: file)
+        case .flippedEntry: try ArchivingMember.corrupt(table: name.hasPrefix("/log") ? "log" : "revisions", of: file)
+        case .flippedStates: try ArchivingMember.corrupt(table: name.hasPrefix("/log") ? "states" : "state", of: file)
         case .missing: try FileOperations.remove(file)
         case .renamed:
             try FileOperations.rename(
@@ -145,32 +145,32 @@ struct DamagedArchiveTests {
         return text
     }
 
-    private func isForeign(_ damage: Damage) -> Bool { [.otherCluster, .otherTimeline, .forked].contains(damage) }
+    private func isForeign(_ corruption: Corruption) -> Bool { [.otherCluster, .otherTimeline, .forked].contains(corruption) }
 
-    @Test(arguments: Damage.allCases)
-    func damagedSegmentStopsTheRestoreAndFailsVerification(damage: Damage) throws {
-        try apply(damage, to: ArchivingMember.segment(31, 45))
-        let named = damage == .missing ? "entries 31 to 45 are missing, between 2023-11-14T22:13:50" : "log-00000000000000"
+    @Test(arguments: Corruption.allCases)
+    func corruptSegmentStopsTheRestoreAndFailsVerification(corruption: Corruption) throws {
+        try apply(corruption, to: ArchivingMember.segment(31, 45))
+        let named = corruption == .missing ? "entries 31 to 45 are missing, between 2023-11-14T22:13:50" : "log-00000000000000"
         let (text, problems) = (try restore(to: nil), try RestoreVerification(scratch("archive")).problems)
         // The last page may belong to the key index, without which the right state is restored.
-        #expect(text.contains(named) || damage == .halfPage && text.isEmpty, "\(text)")
+        #expect(text.contains(named) || corruption == .halfPage && text.isEmpty, "\(text)")
         #expect(problems.contains { $0.contains(named) }, "\(text) \(problems)")
-        #expect(try restore(to: 30).isEmpty != isForeign(damage))
+        #expect(try restore(to: 30).isEmpty != isForeign(corruption))
     }
 
-    @Test(arguments: [Damage.truncated, .empty, .flippedEntry])
-    func damagedLastSegmentIsNotTakenForTheEnd(damage: Damage) throws {
-        try apply(damage, to: ArchivingMember.segment(46, 60))
+    @Test(arguments: [Corruption.truncated, .empty, .flippedEntry])
+    func corruptLastSegmentIsNotTakenForTheEnd(corruption: Corruption) throws {
+        try apply(corruption, to: ArchivingMember.segment(46, 60))
         let text = try restore(to: nil)
         #expect(text.contains(ArchivingMember.segment(46, 60)) && text.contains("--to 45"), "\(text)")
         #expect(try restore(to: 45) == "")
     }
 
-    @Test(arguments: Damage.allCases)
-    func damagedBaseIsReplacedByAnEarlierStart(damage: Damage) throws {
-        try apply(damage, to: ArchivingMember.base(30))
-        #expect(try restore(to: nil).isEmpty != isForeign(damage))
-        #expect(try RestoreVerification(scratch("archive")).problems.isEmpty == (damage == .missing))
+    @Test(arguments: Corruption.allCases)
+    func corruptBaseIsReplacedByAnEarlierStart(corruption: Corruption) throws {
+        try apply(corruption, to: ArchivingMember.base(30))
+        #expect(try restore(to: nil).isEmpty != isForeign(corruption))
+        #expect(try RestoreVerification(scratch("archive")).problems.isEmpty == (corruption == .missing))
     }
 
     @Test func missingFirstSegmentLimitsRestoresToTheBase() throws {
@@ -189,10 +189,10 @@ struct DamagedArchiveTests {
         #expect(failure { try ArchiveRestore(timeline, to: .time(ModelLog.time(20))) }.contains("entries 16 to 30 are missing"))
     }
 
-    @Test(arguments: [Damage.truncated, .flippedEntry])
-    func anotherMembersCopyCoversForADamagedSegment(damage: Damage) throws {
+    @Test(arguments: [Corruption.truncated, .flippedEntry])
+    func anotherMembersCopyCoversForACorruptSegment(corruption: Corruption) throws {
         try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [33, 44, 50], bases: []).archive(to: scratch("archive"))
-        try apply(damage, to: ArchivingMember.segment(31, 45))
+        try apply(corruption, to: ArchivingMember.segment(31, 45))
         #expect(try restore(to: nil) == "")
         #expect(try RestoreVerification(scratch("archive")).problems.contains { $0.contains(ArchivingMember.segment(31, 45)) })
     }

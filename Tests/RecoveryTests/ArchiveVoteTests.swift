@@ -13,10 +13,10 @@ struct ArchiveVoteTests {
         """
 
     @Test(arguments: [wrongHashes, wrongCounters], [1, 2])
-    func onlyTwoGoodCopiesOutvoteIt(damage: String, goodCopies: Int) throws {
+    func onlyTwoGoodCopiesOutvoteIt(corruption: String, goodCopies: Int) throws {
         let (log, archive) = (ModelLog(), scratch("archive"))
         let timeline = try ArchivingMember(scratch("bad"), log, member: 3, segmentEnds: [20, 60], bases: []).archive(to: archive)
-        try Connection(timeline + ArchivingMember.segment(21, 60, member: 3), as: .scratch).execute(damage)
+        try Connection(timeline + ArchivingMember.segment(21, 60, member: 3), as: .scratch).execute(corruption)
         try ArchivingMember(scratch("a"), log).archive(to: archive)
         if goodCopies == 2 {
             try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 48, 60], bases: [48]).archive(to: archive)

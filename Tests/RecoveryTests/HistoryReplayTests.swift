@@ -27,7 +27,7 @@ struct HistoryReplayTests {
         let directory = try member()
         if ["missing", "garbage"].contains(condition) { try removeState(of: directory) }
         if condition == "garbage" { try Files.write(Array(repeating: 7, count: 9000), to: directory.stateDatabase) }
-        if condition == "flipped" { try ArchivingMember.damage(table: "newest", of: directory.stateDatabase) }
+        if condition == "flipped" { try ArchivingMember.corrupt(table: "newest", of: directory.stateDatabase) }
         let before = contents(directory.history)
         let report = try Replay().run(directory.path, into: scratch("new"))
         #expect(report.start.index == 30 && report.replayed == 30 && report.uncommittedTail == nil)
@@ -55,9 +55,9 @@ struct HistoryReplayTests {
         #expect(try ModelLog.State(of: scratch("new")) == log.states[60])
     }
 
-    @Test func damagedBaseIsSkippedAndNamed() throws {
+    @Test func corruptBaseIsSkippedAndNamed() throws {
         let directory = try member()
-        try ArchivingMember.damage(table: "revisions", of: directory.history + ArchivingMember.base(30))
+        try ArchivingMember.corrupt(table: "revisions", of: directory.history + ArchivingMember.base(30))
         let report = try Replay().run(directory.path, into: scratch("new"))
         #expect(report.start.index == 15 && report.skipped.contains { "\($0)".contains(ArchivingMember.base(30)) })
         #expect(try ModelLog.State(of: scratch("new")) == log.states[60])

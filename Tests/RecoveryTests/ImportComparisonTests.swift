@@ -4,8 +4,8 @@ import Testing
 
 @Suite("The comparison of the members' data before an import")
 struct ImportComparisonTests {
-    /// One of three members. Its history differs from the true one from the revision `damage` on.
-    private func vote(_ member: UInt64, _ revisions: ClosedRange<Int64> = 0...9, damage: Int64 = .max, alarms: [UInt64] = [])
+    /// One of three members. Its history differs from the true one from the revision `corruption` on.
+    private func vote(_ member: UInt64, _ revisions: ClosedRange<Int64> = 0...9, corruption: Int64 = .max, alarms: [UInt64] = [])
         -> ImportVote
     {
         let log = ImportVote.Log(
@@ -15,7 +15,7 @@ struct ImportComparisonTests {
         (vote.contents.compacted, vote.contents.revision) = (revisions.lowerBound, revisions.upperBound)
         vote.contents.corruptMembers = alarms
         for revision in revisions {
-            let hash = UInt64(revision) + (revision >= damage ? 1000 : 0)
+            let hash = UInt64(revision) + (revision >= corruption ? 1000 : 0)
             vote.contents.sums[revision] = RevisionHashes.Sums(keys: hash, changes: hash - UInt64(revisions.lowerBound))
         }
         return vote
@@ -39,14 +39,14 @@ struct ImportComparisonTests {
     }
 
     @Test func twoMembersOutvoteTheThird() {
-        #expect(verdicts(vote(1), vote(2), vote(3, damage: 4)) == [.proceed, .proceed, .suspect])
+        #expect(verdicts(vote(1), vote(2), vote(3, corruption: 4)) == [.proceed, .proceed, .suspect])
         var skipped = vote(3)
         skipped.contents.endHash = 1
         #expect(verdicts(vote(1), vote(2), skipped) == [.proceed, .proceed, .suspect])
     }
 
     @Test func memberBehindTheDifferenceDoesNotDecideIt() {
-        #expect(verdicts(vote(1, 0...3), vote(2), vote(3, damage: 4)).allSatisfy { $0 == .disputed(2, 3) })
+        #expect(verdicts(vote(1, 0...3), vote(2), vote(3, corruption: 4)).allSatisfy { $0 == .disputed(2, 3) })
     }
 
     @Test func alarmsOfTheMostRecentLogCount() {
@@ -58,8 +58,8 @@ struct ImportComparisonTests {
     @Test func lateMemberThatDiffersJoinsOnlyIfOutvoted() {
         var source = vote(2)
         source.force()
-        #expect(verdicts(vote(3, damage: 4), source)[0] == .disputed(3, 2))
-        #expect(verdicts(vote(3, damage: 4), source, vote(1))[0] == .proceed)
+        #expect(verdicts(vote(3, corruption: 4), source)[0] == .disputed(3, 2))
+        #expect(verdicts(vote(3, corruption: 4), source, vote(1))[0] == .proceed)
     }
 
     @Test func electionIgnoresAVoteThatIsNotBinding() {

@@ -227,7 +227,7 @@ struct OfflineRebuildTests {
         let sample = try SampleDirectory(scratch("d"))
         let manifest = try Backup.make(of: sample.path, to: scratch("b"))
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
-        func receive(_ bytes: [UInt8], _ hash: String?) throws -> BackupManifest {
+        func receive(_ bytes: [UInt8], _ hash: String?) throws -> CopyManifest {
             let incoming = try IncomingBackup(to: scratch("c"))
             try incoming.append(Array(bytes.prefix(1000)))
             try incoming.append(Array(bytes.dropFirst(1000)))
@@ -247,7 +247,7 @@ struct OfflineRebuildTests {
         let manifest = try Backup.make(of: SampleDirectory(scratch("d")).path, to: scratch("b"))
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
         #expect(FileManager.default.createFile(atPath: scratch("c"), contents: Data("the last one".utf8)))
-        func receive(_ bytes: [UInt8]) throws -> BackupManifest {
+        func receive(_ bytes: [UInt8]) throws -> CopyManifest {
             let incoming = try IncomingBackup(to: scratch("c"), isReplacing: true)
             try incoming.append(bytes)
             return try incoming.finish()

@@ -115,7 +115,7 @@ struct InflightsTests {
             leader.propose(20, bytes: 1000)
             #expect(leader.last == 11)
             if isRejected {
-                leader.receive(.appendRefused(previous: 11, hint: LogPosition(index: 1, term: 1)))
+                leader.receive(.appendRejected(previous: 11, hint: LogPosition(index: 1, term: 1)))
             } else {
                 leader.handle(.linkLost(Self.peer))
                 leader.passTime()
@@ -144,7 +144,7 @@ struct InflightsTests {
         // The peer returns without these entries, and they are no longer cached.
         leader.machine.cache.reset(next: leader.machine.core.last.index.next)
         leader.sent = []
-        leader.receive(.appendRefused(previous: 11, hint: LogPosition(index: 1, term: 1)))
+        leader.receive(.appendRejected(previous: 11, hint: LogPosition(index: 1, term: 1)))
         leader.passTime()
         leader.receive(.heartbeatReply(round: 1))
         #expect(leader.fetches.count == 1 && leader.sent.isEmpty)

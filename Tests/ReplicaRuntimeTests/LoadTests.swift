@@ -80,7 +80,7 @@ struct LoadTests {
             let expected = model.get(target, recursive: recursive)
             switch (outcome, expected) {
             case (.found(let one), .success(let two)) where one == two: compared += 1
-            case (.refused(let one), .failure(let two)) where one == two: compared += 1
+            case (.rejected(let one), .failure(let two)) where one == two: compared += 1
             default: differences.append("read \(target.text): \(outcome), not \(expected)")
             }
         }

@@ -57,7 +57,7 @@ struct LongReadTests {
         guard case .found(.directory(_, let small)) = await host.read("/small").outcome else { throw TestReplica.Unexpected() }
         #expect(small.count == 1)
         // A missing key is reported as such, even next to a large directory.
-        guard case .refused(.keyNotFound("/bog")) = await host.read("/bog", recursive: true).outcome else {
+        guard case .rejected(.keyNotFound("/bog")) = await host.read("/bog", recursive: true).outcome else {
             throw TestReplica.Unexpected()
         }
         #expect(FileOperations.names(in: path + "/member/transfer").isEmpty)
@@ -84,7 +84,7 @@ struct LongReadTests {
                         switch result.outcome {
                         case .listed(let file): "listed \(self.text(file).split(separator: "\n").count)"
                         case .unavailable(let reason): "\(reason)"
-                        case .found, .encoded, .refused: "\(result.outcome)"
+                        case .found, .encoded, .rejected: "\(result.outcome)"
                         }
                     responses.change { $0.append(text) }
                 }

@@ -10,13 +10,13 @@ import Testing
 @Suite("Membership changes from a connection loop")
 struct ProxiedMembershipTests {
     @Test(.timeLimit(.minutes(2)), arguments: [false, true])
-    func changeThatAnOutdatedViewAuthorizedIsRefused(isLearner: Bool) async throws {
+    func changeThatAnOutdatedViewAuthorizedIsRejected(isLearner: Bool) async throws {
         let directory = try TemporaryDirectory()
         let host = try await TestReplica(directory.file("data"))
         // Not a shared loop, because the test blocks it. It stays for the proxy's timer.
         let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
-        let (hasChanged, refusal) = (Shared(false), loop.makePromise(of: String?.self))
+        let (hasChanged, rejection) = (Shared(false), loop.makePromise(of: String?.self))
         loop.execute {
             let proxy = ReplicaProxy(link)
             host.loop.execute {
@@ -25,13 +25,13 @@ struct ProxiedMembershipTests {
             // The loop keeps its view, as it does while it handles one request.
             while !hasChanged.value { usleep(1000) }
             let done = { (result: MemberChangeResult) in
-                if case .refused(let reason) = result { refusal.succeed(reason) } else { refusal.succeed(nil) }
+                if case .rejected(let reason) = result { rejection.succeed(reason) } else { rejection.succeed(nil) }
             }
             let urls = ["http://127.0.0.1:1"]
             if isLearner { return proxy.addLearner(peerURLs: urls, completion: done) }
             proxy.change(.update(proxy.members[0].id, peerURLs: urls), completion: done)
         }
-        #expect(try await refusal.futureResult.get()?.contains("users or roles changed") == true)
+        #expect(try await rejection.futureResult.get()?.contains("users or roles changed") == true)
         try await host.stop()
     }
 }

@@ -54,12 +54,12 @@ struct ReplicaServiceTests {
             }
             #expect(node == event.node && result.index == 4)
         }
-        let refused = await host.propose(Command(.create, "/a/b"))
-        guard case .refused(.keyAlreadyExists("/a/b"), index: 4) = refused else {
-            Issue.record("\(refused)")
+        let rejected = await host.propose(Command(.create, "/a/b"))
+        guard case .rejected(.keyAlreadyExists("/a/b"), index: 4) = rejected else {
+            Issue.record("\(rejected)")
             return
         }
-        guard case .refused(.keyNotFound("/x")) = await host.read("/x/y", quorum: true).outcome else {
+        guard case .rejected(.keyNotFound("/x")) = await host.read("/x/y", quorum: true).outcome else {
             Issue.record("/x/y unexpectedly exists")
             return
         }

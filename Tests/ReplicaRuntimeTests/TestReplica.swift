@@ -107,7 +107,7 @@ final class TestReplica: Sendable {
     func value(_ path: TreePath) async throws -> String? {
         switch await read(path).outcome {
         case .found(.file(let node)): return String(decoding: node.value, as: UTF8.self)
-        case .refused(.keyNotFound): return nil
+        case .rejected(.keyNotFound): return nil
         case let other:
             Issue.record("\(other)")
             throw Unexpected()

@@ -37,7 +37,7 @@ struct LinearizabilityTests {
     @Test("A rejected swap requires that the value was different")
     func rejectedSwapRequiresDifferentValue() {
         let history = [
-            operation(.set("a"), .done, 0, 1), operation(.compareAndSwap(previous: "a", value: "b"), .refused, 10, 20),
+            operation(.set("a"), .done, 0, 1), operation(.compareAndSwap(previous: "a", value: "b"), .rejected, 10, 20),
         ]
         #expect(Linearizability.check(history) == .illegal)
     }
@@ -61,10 +61,10 @@ struct LinearizabilityTests {
     @Test("A delete succeeds once for each stored value")
     func deleteSucceedsOncePerValue() {
         let set = operation(.set("a"), .done, 0, 1)
-        #expect(Linearizability.check([set, operation(.delete, .done, 5, 6), operation(.delete, .refused, 7, 8)]) == .legal)
+        #expect(Linearizability.check([set, operation(.delete, .done, 5, 6), operation(.delete, .rejected, 7, 8)]) == .legal)
         #expect(Linearizability.check([set, operation(.delete, .done, 5, 6), operation(.delete, .done, 7, 8)]) == .illegal)
-        #expect(Linearizability.check([operation(.delete, .refused, 5, 6), operation(.set("a"), .done, 7, 8)]) == .legal)
-        #expect(Linearizability.check([operation(.delete, .refused, 5, 6), set]) == .illegal, "the key existed")
+        #expect(Linearizability.check([operation(.delete, .rejected, 5, 6), operation(.set("a"), .done, 7, 8)]) == .legal)
+        #expect(Linearizability.check([operation(.delete, .rejected, 5, 6), set]) == .illegal, "the key existed")
     }
 
     @Test("A read of a value that was never written is illegal")

@@ -4,7 +4,7 @@ import Testing
 @Suite("Lost and misdirected page writes in the simulator")
 struct PageFaultTests {
     @Test(arguments: [FaultKind.lostPageWrite, .misdirectedPageWrite])
-    func damagedMembersHealAndNoAcknowledgedWriteIsLost(fault: FaultKind) {
+    func corruptMembersHealAndNoAcknowledgedWriteIsLost(fault: FaultKind) {
         var settings = SimulationSettings()
         settings.safetyPhase = 40_000_000
         settings.faultPause = 1_000_000...3_000_000

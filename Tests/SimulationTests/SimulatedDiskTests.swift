@@ -70,7 +70,7 @@ struct SimulatedDiskTests {
         }
     }
 
-    @Test("A full disk refuses to grow a file, and a volume can be restored or wiped")
+    @Test("A full disk lets no file grow, and a volume can be restored or wiped")
     func fullDiskRejectsGrowthAndVolumeCanBeRestoredOrWiped() {
         let disk = SimulatedDisk(seed: 1)
         _ = write("old", to: "a")

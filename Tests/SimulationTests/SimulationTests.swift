@@ -58,10 +58,10 @@ struct SimulationTests {
         #expect(outcome.counts[countName, default: 0] > 0, "\(outcome.counts)")
     }
 
-    @Test("With readers that block checkpoints and with deleted WALs, a member recovers everything or refuses to start")
+    @Test("With readers that block checkpoints and with deleted WALs, a member recovers everything or does not start")
     func deletedWALIsRecoveredOrReported() {
-        var (recovered, refused) = (0, 0)
-        for seed in UInt64(5)...12 where Soak.isEnabled || recovered == 0 || refused == 0 {
+        var (recovered, rejected) = (0, 0)
+        for seed in UInt64(5)...12 where Soak.isEnabled || recovered == 0 || rejected == 0 {
             var settings = SimulationSettings()
             settings.safetyPhase = 20_000_000
             settings.thinkTime = 1_000...1_000_000
@@ -70,9 +70,9 @@ struct SimulationTests {
             let outcome = World.run(seed: seed, settings: settings)
             #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
             recovered += outcome.counts["starts without a WAL", default: 0]
-            refused += outcome.counts["corruption detected", default: 0]
+            rejected += outcome.counts["corruption detected", default: 0]
         }
-        #expect(recovered > 0 && refused > 0, "\(recovered) recovered, \(refused) refused")
+        #expect(recovered > 0 && rejected > 0, "\(recovered) recovered, \(rejected) rejected")
     }
 
     @Test("A single member reclaims log space between crashes and full disks, and loses nothing")

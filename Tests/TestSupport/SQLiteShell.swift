@@ -16,7 +16,7 @@ package enum Shell {
         posix_spawn_file_actions_addclose(&actions, pipes[0])
         defer { posix_spawn_file_actions_destroy(&actions) }
         var child: pid_t = 0
-        // The shell refuses any library but its own, and tools/test-sqlite-versions selects another one.
+        // The shell rejects any library but its own, and tools/test-sqlite-versions selects another one.
         let launcher = "/usr/bin/env"
         let words: [String] = [launcher, "-u", "LD_LIBRARY_PATH", path, "-batch", "-init", "/dev/null", database, sql]
         var arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) }

@@ -13,7 +13,7 @@ struct BackupDownload {
     /// `name:password`; nil for an unauthenticated request.
     let credentials: String?
 
-    func run(to path: String, progress: @escaping ProgressReport) async throws -> BackupManifest {
+    func run(to path: String, progress: @escaping ProgressReport) async throws -> CopyManifest {
         let incoming = try IncomingBackup(to: path)
         do {
             let url = try HTTPURL(parsing: endpoint).with(target: "/etclite/backup")

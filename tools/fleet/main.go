@@ -45,7 +45,7 @@ var (
 	failures     = map[string]int{}
 	failuresLock sync.Mutex
 	address      = regexp.MustCompile(`[\d.]+:\d+`)
-	// The errors that the loss of a leader can cause. All others count as refusals.
+	// The errors that the loss of a leader can cause. All others count as rejections.
 	interruption = regexp.MustCompile(`etcdserver: .*(leader|timed out)`)
 )
 
@@ -71,7 +71,7 @@ func countFailure(err error) {
 }
 
 // reportFailures logs the errors so far and returns their numbers.
-func reportFailures() (refused, interrupted int) {
+func reportFailures() (rejected, interrupted int) {
 	failuresLock.Lock()
 	defer failuresLock.Unlock()
 	for text, count := range failures {
@@ -79,10 +79,10 @@ func reportFailures() (refused, interrupted int) {
 		if interruption.MatchString(text) {
 			interrupted += count
 		} else {
-			refused += count
+			rejected += count
 		}
 	}
-	return refused, interrupted
+	return rejected, interrupted
 }
 
 // retry repeats a request until it succeeds or its member is killed.
@@ -218,9 +218,9 @@ func main() {
 	limit("get the last responses and events")
 	stopWriting()
 	awaitEvents(clients)
-	refused, interrupted := reportFailures()
+	rejected, interrupted := reportFailures()
 	must(0, json.NewEncoder(os.Stdout).Encode(map[string]any{
-		"refused": refused, "interrupted": interrupted, "lost": countLostLeases(survivors[0], clients),
+		"rejected": rejected, "interrupted": interrupted, "lost": countLostLeases(survivors[0], clients),
 		"seconds": recovery.Seconds(), "cpu": recoveryCPU,
 	}))
 }

@@ -46,7 +46,7 @@ extension PeerMessageCodec {
         case .append:
             guard let (body, payloads) = readAppend(from: &reader) else { return nil }
             return .raft(Message(from: from, to: to, term: term, body: body), payloads: payloads)
-        case .preVote, .preVoteReply, .vote, .voteReply, .appendAccepted, .appendRefused, .heartbeat, .heartbeatReply,
+        case .preVote, .preVoteReply, .vote, .voteReply, .appendAccepted, .appendRejected, .heartbeat, .heartbeatReply,
             .readIndex, .readIndexReply, .timeoutNow, .snapshotInstalled:
             guard let body = readBody(of: kind, from: &reader) else { return nil }
             return .raft(Message(from: from, to: to, term: term, body: body), payloads: [])
@@ -63,9 +63,9 @@ extension PeerMessageCodec {
             return .vote(last: last, isTransfer: isTransfer)
         case .voteReply: return readBool(from: &reader).map { .voteReply(granted: $0) }
         case .appendAccepted: return reader.readVarint().map { .appendAccepted(matched: Index($0)) }
-        case .appendRefused:
+        case .appendRejected:
             guard let previous = reader.readVarint(), let hint = readPosition(from: &reader) else { return nil }
-            return .appendRefused(previous: Index(previous), hint: hint)
+            return .appendRejected(previous: Index(previous), hint: hint)
         case .heartbeat:
             guard let round = reader.readVarint(), let commit = reader.readVarint() else { return nil }
             return .heartbeat(round: round, commit: Index(commit))

@@ -19,7 +19,7 @@ package enum PeerMessageCodec {
         case voteReply = 4
         case append = 5
         case appendAccepted = 6
-        case appendRefused = 7
+        case appendRejected = 7
         case heartbeat = 8
         case heartbeatReply = 9
         case readIndex = 10
@@ -150,8 +150,8 @@ package enum PeerMessageCodec {
         case .appendAccepted(let matched):
             begin(.appendAccepted)
             writer.writeVarint(matched.value)
-        case .appendRefused(let previous, let hint):
-            begin(.appendRefused)
+        case .appendRejected(let previous, let hint):
+            begin(.appendRejected)
             writer.writeVarint(previous.value)
             write(hint, into: &writer)
         case .heartbeat(let round, let commit):

@@ -18,7 +18,7 @@ package enum CoreInput: Sendable {
     case held(MemberID, from: Index)
     /// The caller has now sent the held entries in the range `(after, upTo]`.
     case sent(MemberID, after: Index, upTo: Index)
-    /// The member's process is down: its connections were closed and a new connection was refused.
+    /// The member's process is down: its connections were closed and a new one got ECONNREFUSED.
     case memberDown(MemberID)
     /// The state of the local disk has changed. The initial state is `.free`.
     case disk(DiskSpace)

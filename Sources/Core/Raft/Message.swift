@@ -27,7 +27,7 @@ package struct Message: Hashable, Sendable {
         case appendAccepted(matched: Index)
         /// The sender's log does not contain `previous`. `hint` is the last position at which the logs may match: the sender's
         /// last position at or below `previous` whose term is at most that of `previous`.
-        case appendRefused(previous: Index, hint: LogPosition)
+        case appendRejected(previous: Index, hint: LogPosition)
         /// `round` numbers the leader's heartbeats. A reply proves that its sender still followed the leader in that round
         /// (thesis §6.4). `commit` never exceeds the receiver's match index.
         case heartbeat(round: UInt64, commit: Index)

@@ -40,7 +40,7 @@ extension RaftCore {
             handleHeartbeat(round: round, commit: commit, into: &output)
         case .appendAccepted(let matched): handleAppendAccepted(from, matched: matched, into: &output)
         case .snapshotInstalled(let position): handleAppendAccepted(from, matched: position.index, into: &output)
-        case .appendRefused(let previous, let hint): handleAppendRejected(from, previous: previous, hint: hint, into: &output)
+        case .appendRejected(let previous, let hint): handleAppendRejected(from, previous: previous, hint: hint, into: &output)
         case .heartbeatReply(let round): handleHeartbeatReply(from, round: round, into: &output)
         case .readIndex(let number): requestRead(number, from: from, into: &output)
         case .readIndexReply(let number, let index): handleReadIndexReply(from, number: number, index: index, into: &output)
@@ -55,7 +55,7 @@ extension RaftCore {
         case .append, .heartbeat: send(.heartbeatReply(round: 0), to: message.from, into: &output)
         case .vote: send(.voteReply(granted: false), to: message.from, into: &output)
         case .readIndex(let number): send(.readIndexReply(context: number, index: nil), to: message.from, into: &output)
-        case .preVote, .preVoteReply, .voteReply, .appendAccepted, .appendRefused, .heartbeatReply, .readIndexReply, .timeoutNow,
+        case .preVote, .preVoteReply, .voteReply, .appendAccepted, .appendRejected, .heartbeatReply, .readIndexReply, .timeoutNow,
             .snapshotInstalled:
             break
         }
@@ -114,7 +114,7 @@ extension RaftCore {
             offset = Int(commit.value - previous.index.value)
         } else if !log.contains(previous) {
             let hint = log.lastPosition(upTo: previous.index, termAtMost: previous.term)
-            return send(.appendRefused(previous: previous.index, hint: hint), to: leader, into: &output)
+            return send(.appendRejected(previous: previous.index, hint: hint), to: leader, into: &output)
         }
         while offset < entries.count, log.contains(entries[offset].position) { offset += 1 }
         if offset < entries.count {
@@ -167,7 +167,7 @@ extension RaftCore {
         // would.
         if leaderCommit > leaderMatch, installing == nil, leaderCommit.value < Limits.maxTermOrIndex {
             let hint = log.lastPosition(upTo: leaderCommit, termAtMost: term)
-            send(.appendRefused(previous: leaderCommit, hint: hint), to: leader, into: &output)
+            send(.appendRejected(previous: leaderCommit, hint: hint), to: leader, into: &output)
         }
         retryForwardedReads(into: &output)
     }

@@ -123,7 +123,7 @@ extension ReplicaMachine {
             switch message.body {
             case .appendAccepted(let matched): inflights.acknowledge(upTo: matched, by: message.from)
             case .snapshotInstalled(let position): inflights.acknowledge(upTo: position.index, by: message.from)
-            case .appendRefused: inflights.reset(message.from)
+            case .appendRejected: inflights.reset(message.from)
             default: break
             }
             step(.received(message), into: &effects)

@@ -2,7 +2,7 @@ import NIOCore
 
 /// Threads for work that must not run on an event loop. They start on demand and end when idle, and clients take turns.
 ///
-/// No job is refused. If the system allows no further thread, a pool makes do with those that it has, or borrows the spare one.
+/// No job is rejected. If the system allows no further thread, a pool makes do with those that it has, or borrows the spare one.
 /// Work that may hang, or of which clients can cause any amount, does not share a limited pool with the cluster's own work.
 ///
 /// `@unchecked Sendable`: the variables are accessed only while the mutex of `changed` is held.

@@ -2,7 +2,7 @@ import NIOConcurrencyHelpers
 import NIOCore
 
 /// Limits the operations of one kind that are in progress on all event loops. Further ones wait without blocking, their clients
-/// take turns, and none is refused.
+/// take turns, and none is rejected.
 package final class FairSemaphore: Sendable {
     /// A place in the queue, and then the right to run. Releasing the object gives up either. Confined to its event loop.
     package final class Permit {

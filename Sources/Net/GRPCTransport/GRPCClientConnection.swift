@@ -176,7 +176,7 @@ final class GRPCClientConnection: ChannelDuplexHandler {
         case FrameType.reset where header.stream == stream:
             let isRefused = payload.readInteger() == FrameErrorCode.refusedStream.rawValue
             throw isRefused
-                ? unprocessed("the server refused the stream") : .connectionBroken(reason: "the server reset the stream")
+                ? unprocessed("the server rejected the stream") : .connectionBroken(reason: "the server reset the stream")
         case FrameType.goAway:
             // The server still finishes the streams up to the one that it names (RFC 9113 §6.8).
             lastStream = min(payload.readInteger() ?? 0, stream)

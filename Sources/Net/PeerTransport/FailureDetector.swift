@@ -1,12 +1,12 @@
 /// Detects from a peer's connections that its process has died.
 ///
-/// A dead process closes its connections, and its kernel then refuses new ones. A broken connection alone proves nothing, and
-/// neither does a refused one, because the peer may never have started. Detection therefore requires this sequence:
+/// A dead process closes its connections, and new ones then get ECONNREFUSED. A broken connection alone proves nothing, and
+/// neither does a refused connection, because the peer may never have started. Detection therefore requires this sequence:
 ///
 /// ```
 ///   up:    a connection exists, in either direction
 ///   lost:  the last connection has closed      -> every address is dialed again at once
-///   down:  every address refused a connection  -> reported once, until the peer is up again
+///   down:  ECONNREFUSED from every address     -> reported once, until the peer is up again
 /// ```
 struct FailureDetector {
     private enum State {

@@ -90,7 +90,7 @@ package enum PeerLogEvent: Equatable, Sendable {
         case .snapshotSent(let member, let position, .delivered):
             "database snapshot [index: \(position.index), to: \(member)] sent out successfully"
         case .snapshotSent(let member, let position, .rejected(let reason)):
-            "database snapshot [index: \(position.index), to: \(member)] was refused: \(reason)"
+            "database snapshot [index: \(position.index), to: \(member)] was rejected: \(reason)"
         case .snapshotSent(let member, let position, .failed(let reason)):
             "database snapshot [index: \(position.index), to: \(member)] failed to be sent out: \(reason)"
         case .snapshotProgress(let member, let position, let sent, let bytes):

@@ -33,7 +33,7 @@ package struct ClientAPIConfiguration: Sendable {
     package var scrubber: Scrubber?
     package var loopTurns = LoopTurns()
     /// Whether the files that a healing has replaced still exist.
-    package var hasDamagedFiles: @Sendable () -> Bool = { false }
+    package var hasCorruptFiles: @Sendable () -> Bool = { false }
 
     package init() {}
 }

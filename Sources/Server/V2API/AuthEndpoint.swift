@@ -182,7 +182,7 @@ package final class AuthEndpoint {
                 body.writeRole(role)
                 body.writeStaticString("\n")
                 HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterLine)
-            case .refused(let error): reject(error, on: exchange)
+            case .rejected(let error): reject(error, on: exchange)
             case .denied: HTTPResponses.insufficientCredentials(exchange)
             case .unavailable(let reason): rejectAsUnavailable(reason, on: exchange)
             }

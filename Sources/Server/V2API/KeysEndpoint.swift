@@ -137,7 +137,7 @@ package final class KeysEndpoint {
                     resetScratch()
                     scratch.writeEvent(event, onlyAction: onlyAction && !event.action.isRemoval)
                     succeed(isNew ? .created : .ok, index: event.index, replica.origin, body: scratch, on: exchange)
-                case .refused(let storeError, let index):
+                case .rejected(let storeError, let index):
                     reject(V2Error(storeError, index: index), timing, on: exchange)
                 case .denied: reject(.unauthorized, timing, on: exchange)
                 case .unavailable(let reason):
@@ -194,8 +194,8 @@ extension KeysEndpoint {
             switch getResult {
             case .file(let node):
                 return respondWithOutcome(.found(.file(node)), at: path, index: index, status, timing, on: exchange)
-            case .refused(let storeError):
-                return respondWithOutcome(.refused(storeError), at: path, index: index, status, timing, on: exchange)
+            case .rejected(let storeError):
+                return respondWithOutcome(.rejected(storeError), at: path, index: index, status, timing, on: exchange)
             case .listing(let body):
                 metrics.end(timing)
                 return succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
@@ -273,7 +273,7 @@ extension KeysEndpoint {
         case .encoded(let body):
             metrics.end(timing)
             succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
-        case .refused(let storeError): reject(V2Error(storeError, index: index), timing, on: exchange)
+        case .rejected(let storeError): reject(V2Error(storeError, index: index), timing, on: exchange)
         case .unavailable(let reason): reject(V2Error(reason), timing, on: exchange)
         }
     }

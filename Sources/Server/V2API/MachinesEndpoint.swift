@@ -48,8 +48,8 @@ package final class MachinesEndpoint {
             return .found(.directory(TreeNode(isDirectory: true, created: 0, modified: 0), sorted))
         }
         if let file = files.first(where: { $0.path == path }) { return .found(.file(file.node)) }
-        if let file = files.first(where: { path.isBelow($0.path) }) { return .refused(.notADirectory(file.path)) }
-        return .refused(.keyNotFound(path))
+        if let file = files.first(where: { path.isBelow($0.path) }) { return .rejected(.notADirectory(file.path)) }
+        return .rejected(.keyNotFound(path))
     }
 
     /// `etcd=CLIENTURL&raft=PEERURL`, both URLs as form values.

@@ -106,7 +106,7 @@ package final class MembersEndpoint {
         case .unknown: reject(.notFound, Array("No such member: ".utf8) + name)
         case .removed where isUpdate: reject(.internalServerError, Array("membership: ID removed".utf8))
         case .removed: reject(.gone, Array("Member permanently removed: ".utf8) + name)
-        case .refused(let text): reject(.internalServerError, Array(text.utf8))
+        case .rejected(let text): reject(.internalServerError, Array(text.utf8))
         case .unavailable(let reason): reject(.internalServerError, V2Error(reason).cause)
         }
     }

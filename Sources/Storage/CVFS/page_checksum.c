@@ -10,14 +10,14 @@ enum { CHECKSUM_BYTES = 8 };
 /* The database header (sqlite.org/fileformat2.html#the_database_header): its size and its write version. */
 enum { HEADER_BYTES = 100, WRITE_VERSION = 18, VERSION_WAL = 2, VERSION_SEALED = 3 };
 
-static _Thread_local unsigned int damaged_page;
+static _Thread_local unsigned int corrupt_page;
 
-unsigned int etclite_page_checksum_damaged_page(void) { return damaged_page; }
+unsigned int etclite_page_checksum_corrupt_page(void) { return corrupt_page; }
 
-void etclite_page_checksum_forget_damaged_page(void) { damaged_page = 0; }
+void etclite_page_checksum_forget_corrupt_page(void) { corrupt_page = 0; }
 
-static int damaged(uint32_t number) {
-    damaged_page = number;
+static int corrupt(uint32_t number) {
+    corrupt_page = number;
     return SQLITE_IOERR_DATA;
 }
 
@@ -90,7 +90,7 @@ void etclite_page_encode(const vfs_file *database, unsigned char *page, uint32_t
 int etclite_page_decode(vfs_file *database, unsigned char *page, uint32_t number) {
     uint64_t stored;
     memcpy(&stored, page + database->page_bytes - CHECKSUM_BYTES, CHECKSUM_BYTES);
-    if (stored != checksum(page, database->page_bytes, number)) return damaged(number);
+    if (stored != checksum(page, database->page_bytes, number)) return corrupt(number);
     if (number == 1 && page[WRITE_VERSION] == VERSION_SEALED) {
         page[WRITE_VERSION] = VERSION_WAL;
         database->is_sealed = 1;
@@ -103,9 +103,9 @@ int etclite_page_decode(vfs_file *database, unsigned char *page, uint32_t number
 int etclite_page_inspect(vfs_file *database, unsigned char *page, int bytes) {
     if (memcmp(page, "SQLite format 3", 16) != 0) return SQLITE_OK;
     learn(database, page);
-    if (has_lost_mark(database, page, bytes)) return damaged(1);
+    if (has_lost_mark(database, page, bytes)) return corrupt(1);
     if (database->page_bytes == 0 || page[WRITE_VERSION] != VERSION_SEALED) return SQLITE_OK;
-    return database->page_bytes == bytes ? etclite_page_decode(database, page, 1) : damaged(1);
+    return database->page_bytes == bytes ? etclite_page_decode(database, page, 1) : corrupt(1);
 }
 
 /* A short read means that the file was truncated, with one exception: a writer may read a page that its open transaction has
@@ -117,7 +117,7 @@ static int read_page(vfs_file *file, unsigned char *page, uint32_t number) {
     if (result != SQLITE_IOERR_SHORT_READ) return result != SQLITE_OK ? result : etclite_page_decode(file, page, number);
     result = real->xFileSize(file->real, &size);
     if (result != SQLITE_OK) return result;
-    return file->is_read_only || size > offset ? damaged(number) : SQLITE_IOERR_SHORT_READ;
+    return file->is_read_only || size > offset ? corrupt(number) : SQLITE_IOERR_SHORT_READ;
 }
 
 /* Since 3.45, SQLite reads the payload of overflow pages directly, without the bytes at their ends. */
@@ -128,7 +128,7 @@ static int read_parts_of_pages(vfs_file *file, unsigned char *buffer, int amount
         int bytes = amount < file->page_bytes - start ? amount : file->page_bytes - start;
         uint32_t number = (uint32_t)(offset / file->page_bytes) + 1;
         int result = read_page(file, page, number);
-        if (result != SQLITE_OK) return result == SQLITE_IOERR_SHORT_READ ? damaged(number) : result;
+        if (result != SQLITE_OK) return result == SQLITE_IOERR_SHORT_READ ? corrupt(number) : result;
         memcpy(buffer, page + start, (size_t)bytes);
         buffer += bytes;
         offset += bytes;
@@ -146,7 +146,7 @@ int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 of
         result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
         if (result != SQLITE_OK || offset != 0 || amount < HEADER_BYTES) return result;
         learn(file, buffer);
-        if (has_lost_mark(file, buffer, amount)) return damaged(1);
+        if (has_lost_mark(file, buffer, amount)) return corrupt(1);
         if (is_header || file->page_bytes == 0) return SQLITE_OK;
     }
     if (is_page(file, amount, offset)) return read_page(file, buffer, (uint32_t)(offset / amount) + 1);

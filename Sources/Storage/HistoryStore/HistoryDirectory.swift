@@ -162,7 +162,7 @@ private struct Listing {
         throw .rejected("\(foreign.path) belongs to timeline \(foreign.timeline), not to \(expected); move it out of \(path)")
     }
 
-    /// Joins the files to one history. A segment that proves to be damaged or is outvoted on the way becomes unreadable.
+    /// Joins the files to one history. A segment that proves to be corrupt or is outvoted on the way becomes unreadable.
     mutating func link(current: HistoryPosition?) throws(StorageError) -> RecordedHistory {
         while true {
             do throws(StorageError) {

@@ -85,7 +85,7 @@ package struct HistoryReplay {
     /// Creates the state database as a single file without a WAL. The caller syncs it; after an error it does not exist.
     ///
     /// - Parameter limit: The last index to apply. The replay ends earlier if later entries are not known to be committed, but
-    ///   never because a file is missing or damaged.
+    ///   never because a file is missing or corrupt.
     package func run(upTo limit: UInt64 = .max, into path: String) throws(StorageError) -> Report {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
         let end = try end(limit)

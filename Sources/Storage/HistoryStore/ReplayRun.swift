@@ -125,7 +125,7 @@ final class ReplayRun {
         return candidates.filter { $0.header.start.index <= index }.max { $0.header.end.index < $1.header.end.index }
     }
 
-    /// Returns early if the segment is damaged, which then is no candidate any more.
+    /// Returns early if the segment is corrupt, which then is no candidate any more.
     ///
     /// - Parameter isKept: False if the entries are applied only in memory.
     private func apply(_ item: SegmentCatalog.Item, upTo end: UInt64, isKept: Bool) throws(StorageError) {
@@ -140,7 +140,7 @@ final class ReplayRun {
                     candidates.removeAll { $0.path == item.path }
                     return skipped.append(error)
                 }
-                // The entries before the damage are still good.
+                // The entries before the corruption are still good.
                 limit = PageLimit(items: limit.items / 8)
             }
             for recorded in entries where !isStopped && !outvoted.contains(item.path) {

@@ -50,7 +50,7 @@ extension LogStore {
     private func emptyWAL(reserving bytes: Int) throws(StorageError) -> Bool {
         let wal = connection.path + "-wal"
         guard try checkpoint(.truncate, timeoutMilliseconds: 50), FileOperations.size(wal) == 0 else { return false }
-        // The next commit extends the file with zeros. If a power loss undid the truncation, they would damage the old frames.
+        // The next commit extends the file with zeros. If a power loss undid the truncation, they would corrupt the old frames.
         try FileOperations.synchronize(wal)
         Failpoint.hit("log.erase.after-truncate")
         try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }

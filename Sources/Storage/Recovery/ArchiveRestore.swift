@@ -42,7 +42,7 @@ package struct ArchiveRestore {
             (try files.open(files.range(around: moment, in: space), withBases: false), try files.outline())
         }
         guard let newest = outline.windows.last?.end, let timeline = outline.timeline else {
-            throw outline.refusal("no file of the archive is readable")
+            throw outline.rejection("no file of the archive is readable")
         }
         let target = try outline.position(at: moment, in: space, of: part.history)
         (self.files, self.timeline, self.target, self.newest) = (files, timeline, target, newest)
@@ -93,7 +93,7 @@ package struct ArchiveRestore {
         return history
     }
 
-    /// Goes back to an earlier base snapshot if the last one proves to be damaged.
+    /// Goes back to an earlier base snapshot if the last one proves to be corrupt.
     private func replay(_ history: HistoryDirectory, into path: String, _ progress: ProgressReport?) throws(StorageError)
         -> HistoryReplay.Report
     {
@@ -153,15 +153,15 @@ extension HistoryExtent {
             }
         } catch {
             switch error {
-            case .notRetained: throw refusal("the archive does not have the state at that moment")
+            case .notRetained: throw rejection("the archive does not have the state at that moment")
             case .notYet(let last):
-                throw refusal("the archive ends before that moment, at \(last.label) and revision \(last.revision)")
-            case .unclearTime(let unclear): throw refusal(unclear.message)
-            case .unreadable(let reason): throw refusal(reason)
+                throw rejection("the archive ends before that moment, at \(last.label) and revision \(last.revision)")
+            case .unclearTime(let unclear): throw rejection(unclear.message)
+            case .unreadable(let reason): throw rejection(reason)
             }
         }
         if case .time = moment, position.index == windows.last?.end.index, !unreadableAfterEnd.isEmpty {
-            throw refusal("the archive continues after \(position.label), but those entries cannot be read")
+            throw rejection("the archive continues after \(position.label), but those entries cannot be read")
         }
         try requireRestorable(position)
         return position
@@ -169,13 +169,13 @@ extension HistoryExtent {
 
     fileprivate func requireRestorable(_ position: HistoryPosition) throws(RecoveryError) {
         guard restorable.contains(where: { $0.contains(position.index) }) else {
-            throw refusal("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
+            throw rejection("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
         }
-        guard position.index > 0 else { throw refusal("the first entry has index 1") }
+        guard position.index > 0 else { throw rejection("the first entry has index 1") }
     }
 
     /// An error that says what the archive lacks, and what it can restore.
-    fileprivate func refusal(_ problem: String) -> RecoveryError {
+    fileprivate func rejection(_ problem: String) -> RecoveryError {
         let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
         let fetch = "fetch the missing files from another copy of the archive, or from a member's history directory"
         let remedy =

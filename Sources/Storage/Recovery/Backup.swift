@@ -9,7 +9,7 @@ package enum Backup {
     /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
     package static func make(
         of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in }
-    ) throws(RecoveryError) -> BackupManifest {
+    ) throws(RecoveryError) -> CopyManifest {
         try requireNotDiverged(ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
         let manifest = try mappingStorageErrors { () throws(StorageError) in
@@ -22,7 +22,7 @@ package enum Backup {
     /// Creates a backup from `tree.db` alone, for a directory whose log is unreadable. The latest changes may be missing; the
     /// manifest records the applied index.
     package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(RecoveryError)
-        -> BackupManifest
+        -> CopyManifest
     {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
@@ -32,7 +32,7 @@ package enum Backup {
     }
 
     /// Verifies a backup against its manifest.
-    package static func inspect(of file: String) throws(RecoveryError) -> BackupManifest {
+    package static func inspect(of file: String) throws(RecoveryError) -> CopyManifest {
         try ReadOnlyOpen.validateBackupFile(file)
         return try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
     }
@@ -85,7 +85,7 @@ package final class IncomingBackup {
     /// Verifies the file and renames it to its final name.
     ///
     /// - Parameter stateHash: The state hash that the server announced, if any.
-    package func finish(stateHash: String? = nil) throws(RecoveryError) -> BackupManifest {
+    package func finish(stateHash: String? = nil) throws(RecoveryError) -> CopyManifest {
         close(descriptor)
         descriptor = -1
         do {

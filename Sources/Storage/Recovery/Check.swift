@@ -11,12 +11,12 @@ package enum Check {
     }
 
     /// The part of a data directory that most needs repair.
-    package enum Damage: Equatable, Sendable {
+    package enum Corruption: Equatable, Sendable {
         case diverged
         case log
         /// The state database is corrupt or missing.
         case state(canReplay: Bool)
-        /// Only these files of `member/history` are damaged.
+        /// Only these files of `member/history` are corrupt.
         case history([String])
 
         /// Nil without findings.
@@ -24,7 +24,7 @@ package enum Check {
             guard !findings.isEmpty else { return nil }
             let directory = DataDirectory(path: path)
             let history = findings.map(\.file).filter { $0.hasPrefix(directory.history) }
-            if DamageMarker(in: directory).isDiverged {
+            if CorruptionMarker(in: directory).isDiverged {
                 self = .diverged
             } else if findings.contains(where: { $0.file.hasPrefix(directory.log) }) {
                 self = .log

@@ -5,7 +5,7 @@ import StorageFiles
 
 /// Returns the free pages of a stopped member's state database to the file system and erases its deleted rows, in place.
 package enum Defragmentation {
-    /// - Returns: The sizes of the file in bytes; nil if the server has a crash or damage to recover from first.
+    /// - Returns: The sizes of the file in bytes; nil if the server has a crash or corruption to recover from first.
     package static func run(_ path: String) throws(RecoveryError) -> (before: Int, after: Int)? {
         let directory = try ReadOnlyOpen.directory(path)
         if case .process = directory.lockHolder {
@@ -14,7 +14,7 @@ package enum Defragmentation {
         return try asOwner(of: directory.member) { () throws(StorageError) in
             try directory.lock()
             defer { directory.unlock(isClean: !directory.endedUncleanly) }
-            guard !directory.endedUncleanly, !DamageMarker(in: directory).exists else { return nil }
+            guard !directory.endedUncleanly, !CorruptionMarker(in: directory).exists else { return nil }
             // Checks that the log and the state database belong together.
             let historyEvents = try DirectoryReader(directory).historyEvents
             let before = FileOperations.size(directory.stateDatabase) ?? 0

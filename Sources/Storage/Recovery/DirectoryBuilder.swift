@@ -113,7 +113,7 @@ package final class DirectoryBuilder {
         guard opened >= 0 else {
             throw .rejected("cannot open \(partial.path): \(FileOperations.errorText(errno)); remove it and retry")
         }
-        // Some network file systems cannot lock a directory, which is no reason to refuse a restore.
+        // Some network file systems cannot lock a directory, which is no reason to fail a restore.
         guard flock(opened, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else {
             close(opened)
             throw .rejected("another command is creating \(path); wait until it has finished")

@@ -10,7 +10,7 @@ import StorageFiles
 /// The keys, users and roles of the v2 API are not exported, because etcd snapshots never contain them.
 package enum EtcdExport {
     package struct Report: Sendable {
-        package let backup: BackupManifest
+        package let backup: CopyManifest
         package let revision: Int64
         package let summary: SnapshotSummary
         /// The entries of a data directory's log that the snapshot omits.
@@ -26,7 +26,7 @@ package enum EtcdExport {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) already exists; choose another name") }
         guard !EtcdImport.isEtcdData(source) else { throw .rejected("\(source) is already an etcd snapshot or data directory") }
         return try PrivateDirectory.with(nextTo: path) { (workDirectory) throws(RecoveryError) in
-            let (backup, manifest): (String, BackupManifest)
+            let (backup, manifest): (String, CopyManifest)
             var omittedTail: UncommittedTail?
             if FileOperations.isDirectory(source) {
                 backup = workDirectory + "/backup.db"

@@ -194,7 +194,7 @@ struct EtcdImport {
         return systemKeys.commands(for: change)
     }
 
-    /// Refuses to omit an entry that may have enabled authentication or revoked a permission.
+    /// Throws rather than omit an entry that may have enabled authentication or revoked a permission.
     private func requireNoAuthChange(in log: EtcdWAL, from start: Int) throws(StorageError) {
         for offset in start..<log.count {
             let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }

@@ -36,11 +36,11 @@ package struct LogListing: Sendable {
     /// A log entry with its decoded kind and operation, and its outcome.
     package struct Line: Sendable {
         package let entry: LogEntry
-        /// `empty`, `keys`, `membership`, `access`, `revisions` or `rangeAccess`; `kind 7` for an unknown kind.
+        /// `empty`, `v2`, `membership`, `v2Auth`, `v3` or `v3Auth`; `kind 7` for an unknown kind.
         package let kind: String
         /// `set`, `addMember`, …; empty for an empty entry, `operation 9` for an unknown one.
         package let operation: String
-        /// The v2 command of a `keys` entry; nil for other kinds.
+        /// The v2 command of a `v2` entry; nil for other kinds.
         package let command: Command?
         /// False if the directory does not show whether the cluster committed the entry.
         package let isKnownCommitted: Bool
@@ -51,14 +51,14 @@ package struct LogListing: Sendable {
 
         /// Whether the entry is a request to either key store.
         package var isKeyRequest: Bool {
-            command != nil || kind == "revisions" && !["compact", "grant", "checkpoint"].contains(operation)
+            command != nil || kind == "v3" && !["compact", "grant", "checkpoint"].contains(operation)
         }
         /// Whether `value` is a key's value rather than a description of the request.
         package var hasKeyValue: Bool { command != nil || ["put", "txn"].contains(operation) }
 
         /// The entry's value, without password hashes.
         package var value: [UInt8] {
-            guard kind == "access" || kind == "rangeAccess" else { return entry.payload.value }
+            guard kind == "v2Auth" || kind == "v3Auth" else { return entry.payload.value }
             let lines = entry.payload.value.split(separator: UInt8(ascii: "\n"))
             let shown = lines.map { $0.starts(with: "password ".utf8) ? ArraySlice("password (hidden)".utf8) : $0 }
             return Array(shown.joined(separator: [UInt8(ascii: "\n")]))
@@ -190,7 +190,7 @@ extension LogListing.Line {
         case .empty: (kind, operation) = ("empty", "")
         case .clock: (kind, operation) = ("clock", "step")
         case .keys:
-            kind = "keys"
+            kind = "v2"
             operation = Command.Operation(rawValue: payload.operation).map { "\($0)" } ?? "operation \(payload.operation)"
         case .membership:
             kind = "membership"
@@ -204,13 +204,13 @@ extension LogListing.Line {
             case nil: operation = "operation \(payload.operation)"
             }
         case .v2Auth:
-            kind = "access"
+            kind = "v2Auth"
             operation = V2AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
         case .mvcc:
-            kind = "revisions"
+            kind = "v3"
             operation = MVCCCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
         case .v3Auth:
-            kind = "rangeAccess"
+            kind = "v3Auth"
             operation = V3AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
         case nil: (kind, operation) = ("kind \(payload.kind)", "operation \(payload.operation)")
         }

@@ -43,7 +43,7 @@ package struct Restore: Sendable {
 
     package struct Report: Sendable {
         package let directory: String
-        package let backup: BackupManifest
+        package let backup: CopyManifest
         package let identity: Identity
         /// The v2 index of the new directory, including the bump.
         package let keysIndex: UInt64
@@ -90,7 +90,7 @@ package struct Restore: Sendable {
         // A snapshot does not record which member it is from.
         guard skipsDigest || !outcome.corruptMembers.contains(where: { owner == nil || $0 == owner || $0 == 0 }) else {
             throw .rejected(
-                "\(alarms.joined(separator: "; ")), so \(source) may hold damaged data. Restore an earlier snapshot, or the data "
+                "\(alarms.joined(separator: "; ")), so \(source) may hold corrupt data. Restore an earlier snapshot, or the data "
                     + "directory of another member. If this copy is from a sound member, or is the last one, add --skip-hash-check"
             )
         }
@@ -134,7 +134,7 @@ package struct Restore: Sendable {
         let fingerprint: String
         let usedIDs: [MemberID]
 
-        init(_ backup: BackupManifest) {
+        init(_ backup: CopyManifest) {
             description =
                 "restored from a backup of member \(backup.member) of cluster \(backup.cluster) at index \(backup.applied.index)"
             fingerprint =

@@ -18,7 +18,7 @@ package struct RestoreVerification: Sendable {
     }
 
     /// Nil for an archive, and for a backup that could not be restored.
-    package private(set) var backup: BackupManifest?
+    package private(set) var backup: CopyManifest?
     package private(set) var timelines: [TimelineResult] = []
     package private(set) var problems: [String] = []
     package private(set) var notices: [String] = []

@@ -6,12 +6,12 @@ import Repair
 import StateTransfer
 import StorageFiles
 
-/// Creates a new single-member cluster from what is readable in a damaged data directory or backup.
+/// Creates a new single-member cluster from what is readable in a corrupt data directory or backup.
 package struct Salvage: Sendable {
     /// Above any revision that clients can have seen; the amount that etcd's documentation recommends for a restore.
     package static let defaultIndexBump: UInt64 = 1_000_000_000
 
-    /// The member's name and peer URLs. Nil keeps those of the damaged member, if they are readable.
+    /// The member's name and peer URLs. Nil keeps those of the corrupt member, if they are readable.
     package var name: String?
     package var peerURLs: [String]?
     package var indexBump = Salvage.defaultIndexBump
@@ -76,7 +76,7 @@ private struct Source {
         if directory.mayBeInUse {
             throw .rejected("a server is running on \(path), so its files keep changing; stop it, and run this command again")
         }
-        let marker = DamageMarker(in: directory)
+        let marker = CorruptionMarker(in: directory)
         file = marker.stateDatabase ?? directory.stateDatabase
         if marker.isDiverged { problems.append("this member's state differed from the majority's, so any key may be wrong") }
         do { log = try DirectoryReader.logOnly(directory) } catch {

@@ -49,7 +49,7 @@ package final class StoreView {
         kind = archive != nil ? .archive : FileOperations.isDirectory(path) ? .directory : .backup
         guard timeline == nil || kind == .archive else { throw .rejected("\(path) is not an archive; omit --timeline") }
         isRunning = kind == .directory && directory.lockHolder != .unlocked
-        isDiverged = kind == .directory && DamageMarker(in: directory).isDiverged
+        isDiverged = kind == .directory && CorruptionMarker(in: directory).isDiverged
         guard kind != .backup else {
             _ = try Backup.inspect(of: path)
             store = try mappingStorageErrors { () throws(StorageError) in try RecordedStore(backup: path) }
@@ -71,7 +71,7 @@ package final class StoreView {
     /// The entries at the end of a directory's log that the view omits.
     package var uncommittedTail: UncommittedTail? { store.uncommittedTail }
 
-    /// Warnings for an operator about the result. A scan adds one for each state that it finds damaged.
+    /// Warnings for an operator about the result. A scan adds one for each state that it finds corrupt.
     package var notices: [String] {
         var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }
         if let staleness = store.staleness {
@@ -91,8 +91,8 @@ package final class StoreView {
     /// The position of the newest state that the view has.
     package func current() throws(HistoryError) -> HistoryPosition { try changes.position(at: lastIndex) }
 
-    /// Resolves a moment; nil stands for the present. That fails if damage hides the latest changes, so that an earlier state is
-    /// never taken for the present one.
+    /// Resolves a moment; nil stands for the present. That fails if corruption hides the latest changes, so that an earlier state
+    /// is never taken for the present one.
     package func index(at moment: Moment?, in space: KeySpace) throws(HistoryError) -> UInt64 {
         let last = lastIndex
         if let moment, moment != .latest {

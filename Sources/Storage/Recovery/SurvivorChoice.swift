@@ -7,7 +7,7 @@ import StorageFiles
 package struct Survivor: Sendable {
     /// A reason not to continue from a directory. The raw values appear in JSON output.
     package enum Exclusion: String, Sendable {
-        case unreadable, damaged, diverged, removed, otherCluster
+        case unreadable, corrupt, diverged, removed, otherCluster
     }
 
     package let path: String
@@ -16,7 +16,7 @@ package struct Survivor: Sendable {
     package private(set) var last: LogPosition?
     /// Nil if either database is unreadable.
     package private(set) var status: DirectoryStatus?
-    package private(set) var damage: Check.Damage?
+    package private(set) var corruption: Check.Corruption?
     package fileprivate(set) var exclusion: (kind: Exclusion, reason: String)?
 
     /// Verifies the whole directory, because the new cluster will have no other copy.
@@ -29,12 +29,12 @@ package struct Survivor: Sendable {
                 (identity, last) = (log.identity, try log.verifiedTail(rows: 1).position)
             }
             let findings = try Check.run(path, progress: progress).findings
-            damage = Check.Damage(findings, in: path)
-            let marker = DamageMarker(in: directory)
-            do { status = try DirectoryStatus(path, progress: progress) } catch { exclusion = (.damaged, error.description) }
-            if marker.exists { exclusion = (.damaged, marker.reason ?? "it waits to be healed") }
+            corruption = Check.Corruption(findings, in: path)
+            let marker = CorruptionMarker(in: directory)
+            do { status = try DirectoryStatus(path, progress: progress) } catch { exclusion = (.corrupt, error.description) }
+            if marker.exists { exclusion = (.corrupt, marker.reason ?? "it waits to be healed") }
             if let finding = findings.first(where: { !$0.file.hasPrefix(directory.history) }) {
-                exclusion = (.damaged, finding.description)
+                exclusion = (.corrupt, finding.description)
             }
             if marker.isDiverged { exclusion = (.diverged, "its state differs from that of the majority") }
         } catch { exclusion = (.unreadable, error.description) }
@@ -93,9 +93,9 @@ package struct SurvivorChoice: Sendable {
         (survivors, best, self.isAmbiguous) = (found, newest.first { $0.member?.isLearner == false } ?? newest.first, isAmbiguous)
     }
 
-    /// The damaged directories whose logs have entries that `best` lacks, or all of them if there is no `best`.
-    package var damagedAhead: [Survivor] {
-        survivors.filter { one in one.exclusion?.kind == .damaged && !isAmbiguous && (best.map(one.isAhead) ?? true) }
+    /// The corrupt directories whose logs have entries that `best` lacks, or all of them if there is no `best`.
+    package var corruptAhead: [Survivor] {
+        survivors.filter { one in one.exclusion?.kind == .corrupt && !isAmbiguous && (best.map(one.isAhead) ?? true) }
     }
 
     /// Whether the usable directories include a majority of the voters, so that they can elect a leader as they are.

@@ -225,13 +225,13 @@ package final class Connection {
 
     /// Runs SQLite's integrity check, which reads every page that is in use, and throws its first finding.
     package func checkIntegrity() throws(SQLiteError) {
-        etclite_page_checksum_forget_damaged_page()
+        etclite_page_checksum_forget_corrupt_page()
         var result = try text("PRAGMA integrity_check(1)") ?? ""
         // SQLite 3.40 can skip the freelist of a database with views. This form checks it (sqlite.org/pragma.html#pragma_integrity_check).
         if result == "ok" { result = try text("PRAGMA integrity_check(sqlite_schema)") ?? "" }
         guard result != "ok" else { return }
         // Of a wrong checksum, SQLite says only that it could not get the page.
-        let page = etclite_page_checksum_damaged_page()
+        let page = etclite_page_checksum_corrupt_page()
         let message = page == 0 ? result.replacing("\n", with: " ") : "the checksum of page \(page) is wrong"
         throw SQLiteError(extendedCode: SQLITE_CORRUPT, message: message, file: path, sql: "PRAGMA integrity_check")
     }
@@ -241,7 +241,7 @@ package final class Connection {
         if extended == SQLITE_READONLY, !isReadOnly { return readOnlyHeaderError(sql) }
         var message = handle == nil ? String(cString: sqlite3_errstr(result)) : String(cString: sqlite3_errmsg(handle))
         if extended == pageChecksumErrorCode {
-            message = "the checksum of page \(etclite_page_checksum_damaged_page()) is wrong"
+            message = "the checksum of page \(etclite_page_checksum_corrupt_page()) is wrong"
         }
         let code = extended & 0xff == result & 0xff ? extended : result
         var systemError = handle == nil ? 0 : sqlite3_system_errno(handle)

@@ -154,11 +154,11 @@ package final class StateMachine {
 
     private func applyKeys(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = CommandCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a keys entry in a format that this version does not support")
+            throw .rejected("log index \(entry.index) is a v2 entry in a format that this version does not support")
         }
         // No member proposes such a path, and the `nodes` table cannot represent it.
         guard command.path.isRoot || command.path.bytes.first == UInt8(ascii: "/") else {
-            throw .rejected("log index \(entry.index) is a keys entry whose path does not begin with a slash")
+            throw .rejected("log index \(entry.index) is a v2 entry whose path does not begin with a slash")
         }
         guard isAllowed(command, entry.payload) else { return .denied }
         if command.operation == .expire {
@@ -187,7 +187,7 @@ package final class StateMachine {
 
     private func applyMVCC(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = MVCCCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a revisions entry in a format that this version does not support")
+            throw .rejected("log index \(entry.index) is a v3 entry in a format that this version does not support")
         }
         guard try isAllowed(command, entry.payload) else { return .denied }
         if case .forget(let index) = command {
@@ -233,7 +233,7 @@ package final class StateMachine {
 
     private func applyV2Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = V2AuthCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is an access entry in a format that this version does not support")
+            throw .rejected("log index \(entry.index) is a v2Auth entry in a format that this version does not support")
         }
         let client = Requester(entry.payload.client)
         // Check again at apply time, where all members agree: the permission may have been revoked since the proposal.
@@ -254,7 +254,7 @@ package final class StateMachine {
 
     private func applyV3Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = V3AuthCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a rangeAccess entry in a format that this version does not support")
+            throw .rejected("log index \(entry.index) is a v3Auth entry in a format that this version does not support")
         }
         // A client that is logging in is not authenticated yet.
         if case .logIn = command { return .v3Auth(access.v3.apply(command)) }

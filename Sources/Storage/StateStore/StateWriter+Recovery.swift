@@ -8,7 +8,7 @@ extension StateWriter {
     package enum Doubt: Sendable {
         /// The WAL has lost frames that a checkpoint may have copied. A power loss alone never causes this.
         case lostCheckpointedFrames
-        /// The WAL is damaged or was partly copied, and no `CheckpointMarker` tells how far checkpoints had come.
+        /// The WAL is corrupt or was partly copied, and no `CheckpointMarker` tells how far checkpoints had come.
         case unrecordedCheckpoint
     }
 
@@ -29,7 +29,7 @@ extension StateWriter {
         switch marker.inspect(probe, wal: end) {
         case .mayBeMixed: return .lostCheckpointedFrames
         case .consistent:
-            // No power loss damages a header. Another program's checkpoint, which the marker does not record, shows in the file.
+            // No power loss corrupts a header. Another program's checkpoint, which the marker does not record, shows in the file.
             return wal.isCorrupted && end == nil || hasWAL && isAheadOfItsWAL(probe) == true ? .lostCheckpointedFrames : nil
         case .unknown:
             return wal.isCorrupted || seemsCopied || hasWAL && isAheadOfItsWAL(probe) != false ? .unrecordedCheckpoint : nil

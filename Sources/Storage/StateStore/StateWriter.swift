@@ -98,7 +98,7 @@ package final class StateWriter {
             throw .failed("\(error)")
         }
         try self.init(connection, historyEvents: historyEvents, defersCheckpoint: wal?.hasOnlyCommits == true)
-        // New frames must not be followed by the valid ones that came after the damage.
+        // New frames must not be followed by the valid ones that came after the corruption.
         if verdict.isCorrupted { _ = try reclaimSpace() }
     }
 

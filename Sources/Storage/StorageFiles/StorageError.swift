@@ -66,7 +66,7 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         case .diskFull(let text): "no space left on the device: \(text)"
         case .locked(let file): "another program has a write transaction open on \(file); end it, and try again"
         case .removed(let file): "\(file) was removed while it was in use"
-        case .corrupted(let file, let location, let reason): "\(file) is damaged at \(location): \(reason)"
+        case .corrupted(let file, let location, let reason): "\(file) is corrupt at \(location): \(reason)"
         case .failed(let text): text
         }
     }

@@ -140,8 +140,10 @@ struct CallTests {
         let responseCount = responseStream.messages.count
         #expect(responseCount == 100_002 && replica.openStreams == 1)
         call.receive(request)
-        let refusal = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
-        #expect(refusal.created && refusal.canceled && refusal.watchID == -1 && refusal.cancelReason.contains("too many watches"))
+        let rejection = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
+        #expect(
+            rejection.created && rejection.canceled && rejection.watchID == -1
+                && rejection.cancelReason.contains("too many watches"))
         #expect(responseStream.end == nil && replica.openStreams == 1)
     }
 

@@ -76,15 +76,15 @@ struct EtcdutlTests {
         try #require(etcd.wait(seconds: 60) != nil)
         let file = testDir("etcd/member/snap/db")
         #expect(try utl("hashkv", file).text == live.dropFirst(url.count + 2).dropLast() + ", 6, 3\n")
-        let refused = try utl("snapshot", "restore", file, "--data-dir", testDir("new"))
-        #expect(refused.text.contains("snapshot missing hash") && !Files.exists(testDir("new")), "\(refused.text)")
+        let rejected = try utl("snapshot", "restore", file, "--data-dir", testDir("new"))
+        #expect(rejected.text.contains("snapshot missing hash") && !Files.exists(testDir("new")), "\(rejected.text)")
         #expect(try utl("snapshot", "restore", file, "--data-dir", testDir("new"), "--skip-hash-check").succeeded)
         // The order of words in Kubernetes' documentation.
         #expect(try utl("--data-dir", testDir("first"), "snapshot", "restore", file, "--skip-hash-check").succeeded)
         try expectRestored("new")
     }
 
-    @Test func defragRefusesARunningMemberAndKeepsAStoppedOnesData() throws {
+    @Test func defragRejectsARunningMemberAndKeepsAStoppedOnesData() throws {
         let running = try utl("defrag", "--data-dir", server.directory)
         #expect(running.termination == .exit(1) && running.text.contains("a server is running"), "\(running.text)")
         try server.stop()

@@ -86,7 +86,7 @@ struct OfflineInspectionTests {
         #expect(try operations(server.directory, key: "/dirt") == [])
     }
 
-    @Test func checkFindsADamagedSegmentAndItsLastLineRemovesIt() throws {
+    @Test func checkFindsACorruptSegmentAndItsLastLineRemovesIt() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         try write(to: server)
@@ -136,13 +136,13 @@ struct OfflineInspectionTests {
         #expect(try compare(foreign.directory, testDir("restored")).best == nil)
 
         try Files.write([], to: other.directory + "/member/diverged")
-        try Files.copy(leader.directory, to: testDir("damaged"))
+        try Files.copy(leader.directory, to: testDir("corrupt"))
         for suffix in ["", "-wal"] {
-            try Files.write([UInt8](repeating: 7, count: 9000), to: testDir("damaged") + "/member/tree.db" + suffix)
+            try Files.write([UInt8](repeating: 7, count: 9000), to: testDir("corrupt") + "/member/tree.db" + suffix)
         }
-        let poor = try compare(other.directory, testDir("damaged"), behind.directory)
-        #expect(poor.best == behind.directory && poor.excluded == ["diverged", "damaged", nil])
-        #expect(poor.commands.first?.hasPrefix("etcliteutl replay \(testDir("damaged")) --into") == true, "\(poor.commands)")
+        let poor = try compare(other.directory, testDir("corrupt"), behind.directory)
+        #expect(poor.best == behind.directory && poor.excluded == ["diverged", "corrupt", nil])
+        #expect(poor.commands.first?.hasPrefix("etcliteutl replay \(testDir("corrupt")) --into") == true, "\(poor.commands)")
 
         let commands = try compare(other.directory, leader.directory).commands
         try #require(commands.count == 3 && commands[1].contains("member add"), "\(commands)")

@@ -108,7 +108,7 @@ def check(numbers, name, is_right, seen=''):
     if not is_right: failures += 1
     print('ok      ' if is_right else 'FAILED  ', ','.join(map(str, numbers)) or '-', name, '' if is_right else '-> ' + str(seen)[:2000], flush=True)
 
-def refusal(action):
+def rejection(action):
     try:
         return action()
     except grpc.RpcError as error:
@@ -236,7 +236,7 @@ check([], 'a get of nothing tells the revision of the store', answer.header.revi
 made = one.create(key, b'1')
 check([], 'create', made.succeeded and made.responses[0].HasField('response_put') and made.header.revision > answer.header.revision, made)
 again = one.create(key, b'2')
-check([], 'create again: refused, with no word about what is there', not again.succeeded and not again.responses and again.header.revision == made.header.revision, again)
+check([], 'create again: rejected, with no word about what is there', not again.succeeded and not again.responses and again.header.revision == made.header.revision, again)
 changed = other.update(key, b'2', made.header.revision)
 conflict = one.update(key, b'3', made.header.revision)
 there = conflict.responses[0].response_range
@@ -342,12 +342,12 @@ answer = one.list(pods, keys_only=True)
 check([15], 'a list of keys', answer.count == len(answer.kvs) == POD_COUNT - 1 and not any(kv.value for kv in answer.kvs), answer.count)
 answer = one.list(pods, names[POD_COUNT // 2], limit=10)
 check([11], 'a list begins where it should', answer.count == POD_COUNT // 2 and answer.kvs[0].key == names[POD_COUNT // 2], answer.count)
-seen = refusal(lambda: one.get(names[1], revision=newest + 1000))
-check([], 'the future is refused in the words that clients know', seen == ('OUT_OF_RANGE', 'etcdserver: mvcc: required revision is a future revision'), seen)
+seen = rejection(lambda: one.get(names[1], revision=newest + 1000))
+check([], 'the future is rejected in the words that clients know', seen == ('OUT_OF_RANGE', 'etcdserver: mvcc: required revision is a future revision'), seen)
 
 def streamed(**request):
     return [chunk.range_response for chunk in one.stream_(RangeRequest(key=pods, range_end=end(pods), **request), timeout=20)]
-seen = refusal(streamed)
+seen = rejection(streamed)
 if isinstance(seen, tuple):
     check([21], 'a list in one stream', False, seen)
 else:
@@ -481,7 +481,7 @@ check([7, 11, 22], 'each long list is the state of one revision, with exact coun
 seen = [int(event.kv.value) for event in trail.hear(len(compacted) + 1)]
 check([16], 'what is compacted can be read as it was written', seen == [0] + compacted, (seen, compacted))
 gone = 'OUT_OF_RANGE', 'etcdserver: mvcc: required revision has been compacted'
-seen = refusal(lambda: one.get(b'/bare', revision=compacted[-1]).count), refusal(lambda: one.get(b'/bare', revision=compacted[-1] - 1))
+seen = rejection(lambda: one.get(b'/bare', revision=compacted[-1]).count), rejection(lambda: one.get(b'/bare', revision=compacted[-1] - 1))
 check([16], 'the past is kept from there on, and nobody else has compacted', seen == (1, gone), seen)
 late = Watch(one).create(pods, end(pods), compacted[-1] - 1)
 late.wait(2)
@@ -517,7 +517,7 @@ for watch in many + streams + [late, slow]: watch.close()
 # A call without a request message, and a stalled snapshot download while another client requests a backup.
 plain = lambda message: message
 empty = one.channel.stream_unary('/etcdserverpb.KV/Range', plain, plain)
-seen = refusal(lambda: empty(iter([]), timeout=10))
+seen = rejection(lambda: empty(iter([]), timeout=10))
 check([], 'a call without a message gets its answer', seen[0] == 'INTERNAL', seen)
 stuck = one.channel.unary_stream('/etcdserverpb.Maintenance/Snapshot', plain, plain)(b'')
 next(stuck)

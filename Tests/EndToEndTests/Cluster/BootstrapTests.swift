@@ -65,7 +65,7 @@ struct BootstrapTests {
         return members
     }
 
-    @Test("A member that lost its data refuses to bootstrap again, even if the others know it only from their logs")
+    @Test("A member that lost its data does not bootstrap again, even if the others know it only from their logs")
     func wipedMemberCannotBootstrapAgainWhenOnlyLogsRecordIt() throws {
         let testDir = try TestDirectory()
         let members = try startThreeMembers(in: testDir)
@@ -84,7 +84,7 @@ struct BootstrapTests {
         for member in members.dropLast() { try member.awaitReady() }
     }
 
-    @Test("A member that lost its data refuses to bootstrap again, even if it starts before the others")
+    @Test("A member that lost its data does not bootstrap again, even if it starts before the others")
     func wipedMemberCannotBootstrapAgainWhenStartedFirst() throws {
         let testDir = try TestDirectory()
         let members = try startThreeMembers(in: testDir)

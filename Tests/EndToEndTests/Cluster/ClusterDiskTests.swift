@@ -22,7 +22,7 @@ struct ClusterDiskTests {
             #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress: \(context)")
         }
         expectProgress("before")
-        let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are refused") }
+        let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are rejected") }
         #expect(isFull, "\(full.log.suffix(500))")
         load.throttle()
         #expect(
@@ -67,7 +67,7 @@ struct ClusterDiskTests {
             ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], directories: ["c": disk.path + "/data"])
         try cluster.start()
         let (full, others) = (try cluster["c"], [try cluster["a"], try cluster["b"]])
-        func rejections() -> Int { others.map { $0.log.components(separatedBy: "was refused: no space").count - 1 }.max() ?? 0 }
+        func rejections() -> Int { others.map { $0.log.components(separatedBy: "was rejected: no space").count - 1 }.max() ?? 0 }
         try disk.fill("filler")
         let ledger = Ledger()
         let load = Load(

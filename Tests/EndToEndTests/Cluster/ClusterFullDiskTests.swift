@@ -5,7 +5,7 @@ import Testing
 /// A full disk affects only its own member, not the cluster.
 @Suite("Clusters: full disks", .blocking)
 struct ClusterFullDiskTests {
-    private static let diskFullMessage = "no space left on the device: writes are refused"
+    private static let diskFullMessage = "no space left on the device: writes are rejected"
 
     /// Starts a three-member cluster in which the members named in `small` each have a small file system.
     private func cluster(_ small: [String], megabytes: Int, in testDir: TestDirectory) throws -> (
@@ -170,7 +170,7 @@ struct ClusterFullDiskTests {
             .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 5))
         #expect(eventually(within: 25) { ledger.acknowledged > 100 })
         // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk. They
-        // must continue after the first refusal, because small writes can fit into the other members' files indefinitely.
+        // must continue after the first rejection, because small writes can fit into the other members' files indefinitely.
         let burst = Load(
             on: cluster.ports, ledger,
             .init(

@@ -14,7 +14,7 @@ struct ClusterHealingTests {
         let cluster = try LocalCluster(names, in: testDir, flags: ["--snapshot-count", "20", "--scrub-interval", "1s"] + flags)
         for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "20"] }
         try cluster.start()
-        try #require(try cluster.members[0].client().put("/precious", Damage.value).isSuccess)
+        try #require(try cluster.members[0].client().put("/precious", Corruption.value).isSuccess)
         let load = Load(on: cluster.ports, ledger, .init(writers: 3, round: 1))
         let isCompacted = eventually { cluster.members.allSatisfy { $0.compactedIndex > 0 } }
         try load.stop()
@@ -29,7 +29,7 @@ struct ClusterHealingTests {
             member.log.components(separatedBy: "healed from " + source).dropFirst().last?.contains("ready to serve") == true
         }
         try #require(isHealed, "\(member.log)")
-        #expect(try member.client().get("/precious").decodeBody().node?.value == Damage.value)
+        #expect(try member.client().get("/precious").decodeBody().node?.value == Corruption.value)
     }
 
     private func startLoad(on cluster: LocalCluster) -> Load {
@@ -38,27 +38,27 @@ struct ClusterHealingTests {
         return load
     }
 
-    @Test(arguments: [Damage.flippedBit, .missingFile, .divergedState])
-    func followerHealsFromLeaderUnderLoad(damage: Damage) throws {
+    @Test(arguments: [Corruption.flippedBit, .missingFile, .divergedState])
+    func followerHealsFromLeaderUnderLoad(corruption: Corruption) throws {
         let cluster = try makeCluster(["a", "b", "c"], flags: [])
         let follower = cluster.followers(of: try cluster.leader())[0]
         let id = try follower.id()
         try follower.stop()
-        try damage.apply(to: follower.directory)
+        try corruption.apply(to: follower.directory)
         // A follower that missed more than the retained entries would get a snapshot before its divergence is noticed.
-        if damage == .divergedState {
+        if corruption == .divergedState {
             try follower.spawn()
             try #require(eventually(within: 60) { Files.exists(follower.directory + "/member/diverged") }, "\(follower.log)")
             // Only the operator discards a state that matches its own hash.
             try follower.stop()
-            try Damage.missingFile.apply(to: follower.directory)
+            try Corruption.missingFile.apply(to: follower.directory)
         }
         let load = startLoad(on: cluster)
         try follower.spawn()
         try awaitHealing(of: follower, from: "a snapshot of the leader")
         try load.stop()
         #expect(try follower.id() == id)
-        #expect(Files.exists(follower.directory + "/member/damaged/history") == (damage == .divergedState))
+        #expect(Files.exists(follower.directory + "/member/damaged/history") == (corruption == .divergedState))
         for member in cluster.members {
             #expect(try eventually { try V3JSONClient(port: member.port).call("maintenance/alarm", [:])?["alarms"] == nil })
         }
@@ -70,7 +70,7 @@ struct ClusterHealingTests {
         let cluster = try makeCluster(names)
         let leader = try cluster.leader()
         let load = startLoad(on: cluster)
-        try #require(try Damage.flipBit(in: leader.directory))
+        try #require(try Corruption.flipBit(in: leader.directory))
         try awaitHealing(of: leader)
         try load.stop()
         try cluster.stopAndExpectNoViolations(ledger)
@@ -79,25 +79,25 @@ struct ClusterHealingTests {
     @Test func twoOfThreeWaitAliveButNotReadyAndHealFromTheThird() throws {
         let cluster = try makeCluster(["a", "b", "c"])
         for member in cluster.members { try member.stop() }
-        let damaged = cluster.members.prefix(2)
-        for member in damaged {
-            try Damage.missingFile.apply(to: member.directory)
+        let corrupt = cluster.members.prefix(2)
+        for member in corrupt {
+            try Corruption.missingFile.apply(to: member.directory)
             try member.spawn()
         }
-        for member in damaged {
+        for member in corrupt {
             #expect(eventually { (try? member.client().request("GET", "/health").text.contains("HEALING")) == true })
             #expect(try member.client().request("GET", "/livez").status == 200)
             #expect(try member.client().request("GET", "/readyz").status == 503)
         }
         try cluster.members[2].spawn()
-        for member in damaged { try awaitHealing(of: member) }
+        for member in corrupt { try awaitHealing(of: member) }
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
     @Test func memberWithoutPeersRebuildsFromItsHistory() throws {
         let cluster = try makeCluster(["a", "b"], flags: [])
         for member in cluster.members { try member.stop() }
-        try Damage.missingFile.apply(to: cluster.members[0].directory)
+        try Corruption.missingFile.apply(to: cluster.members[0].directory)
         try cluster.members[0].spawn()
         try cluster.members[0].awaitLog("healed from its history")
         try cluster.members[1].start()
@@ -109,7 +109,7 @@ struct ClusterHealingTests {
         let cluster = try makeCluster(["a", "b", "c"])
         let follower = cluster.followers(of: try cluster.leader())[0]
         try follower.stop()
-        try Damage.flippedBit.apply(to: follower.directory)
+        try Corruption.flippedBit.apply(to: follower.directory)
         try FileManager.default.createDirectory(
             atPath: follower.directory + "/member/needs-healing", withIntermediateDirectories: false)
         let load = startLoad(on: cluster)
@@ -132,7 +132,7 @@ struct ClusterHealingTests {
         let member = cluster.members[0]
         try member.stop()
         try Files.write([], to: member.directory + "/member/diverged")
-        try Damage.flippedBit.apply(to: member.directory)
+        try Corruption.flippedBit.apply(to: member.directory)
         member.environment = ["ETCLITE_FAILPOINT": "heal.moved"]
         try member.spawn()
         try #require(member.child?.wait(seconds: 60) == .signal(SIGKILL), "\(member.log)")
@@ -150,17 +150,17 @@ struct ClusterHealingTests {
             try member.stop()
             member.environment = ["ETCLITE_HEAL_SECONDS": "1"]
         }
-        let (diverged, damaged) = (cluster.members[0], cluster.members[1])
+        let (diverged, corrupt) = (cluster.members[0], cluster.members[1])
         try Files.write([], to: diverged.directory + "/member/diverged")
         try diverged.spawn()
         try diverged.awaitLog("this member has diverged from the majority")
-        // That is logged before the peer port names the alarm, and the damaged member asks for only one second.
+        // That is logged before the peer port names the alarm, and the corrupt member asks for only one second.
         let peer = HTTPClient(port: diverged.listenPeerPort)
         #expect(try eventually { try peer.request("GET", "/members").status == 200 })
-        try Damage.missingFile.apply(to: damaged.directory)
-        try damaged.spawn()
-        #expect(damaged.child?.wait(seconds: 60) == .exit(1))
-        #expect(eventually { damaged.log.contains("from \(diverged.peerURL): CORRUPT alarm") }, "\(damaged.log)")
+        try Corruption.missingFile.apply(to: corrupt.directory)
+        try corrupt.spawn()
+        #expect(corrupt.child?.wait(seconds: 60) == .exit(1))
+        #expect(eventually { corrupt.log.contains("from \(diverged.peerURL): CORRUPT alarm") }, "\(corrupt.log)")
     }
 
     @Test func peerPortGivesSnapshotsOnlyToOtherMembers() throws {
@@ -181,11 +181,11 @@ struct ClusterHealingTests {
             try member.spawn()
         }
         for member in members { try member.awaitReady() }
-        #expect(try members[1].curl("/v2/keys/precious", ["-XPUT", "-d", "value=" + Damage.value]).text.contains("\"set\""))
+        #expect(try members[1].curl("/v2/keys/precious", ["-XPUT", "-d", "value=" + Corruption.value]).text.contains("\"set\""))
         try members[1].stop()
-        try Damage.flippedBit.apply(to: members[1].directory)
+        try Corruption.flippedBit.apply(to: members[1].directory)
         try members[1].spawn()
         try members[1].awaitLog("healed from a snapshot", within: 60)
-        #expect(try eventually { try members[1].curl("/v2/keys/precious?quorum=true").text.contains(Damage.value) })
+        #expect(try eventually { try members[1].curl("/v2/keys/precious?quorum=true").text.contains(Corruption.value) })
     }
 }

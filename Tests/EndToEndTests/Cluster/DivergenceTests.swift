@@ -6,7 +6,7 @@ struct DivergenceTests {
     /// Stops the member and raises its revision in a way that no check of its own files can detect.
     private func injectDivergence(in member: LocalCluster.Member) throws {
         try member.stop()
-        try Damage.divergedState.apply(to: member.directory)
+        try Corruption.divergedState.apply(to: member.directory)
     }
 
     private func expectRejections(from member: LocalCluster.Member) throws {
@@ -64,7 +64,7 @@ struct DivergenceTests {
         try injectDivergence(in: cluster.members[1])
         try cluster.members[1].start()
         for member in cluster.members {
-            try member.awaitLog("refuses clients. Start the missing members", within: 30)
+            try member.awaitLog("rejects clients. Start the missing members", within: 30)
             try expectRejections(from: member)
         }
     }

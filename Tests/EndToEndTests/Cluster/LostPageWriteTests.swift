@@ -74,7 +74,7 @@ struct LostPageWriteTests {
         #expect(cluster.members.filter { Files.exists($0.directory + "/member/damaged") }.map(\.name) == healed)
     }
 
-    @Test func twoDamagedMembersHealFromTheOneThatTheyOutvote() throws {
+    @Test func twoCorruptMembersHealFromTheOneThatTheyOutvote() throws {
         let (cluster, pages) = try makeCluster()
         try compactLogs(of: cluster)
         try set("acknowledged", in: cluster)
@@ -93,9 +93,9 @@ struct LostPageWriteTests {
         try compactLogs(of: cluster)
         for member in cluster.running { try member.stop() }
         try pages[0].restore()
-        if isReceiverHealing { try Damage.missingFile.apply(to: receiver.directory) }
+        if isReceiverHealing { try Corruption.missingFile.apply(to: receiver.directory) }
         for member in [bad, receiver] { try member.spawn() }
-        try bad.awaitLog("has rejected its snapshot as damaged", within: 60)
+        try bad.awaitLog("has rejected its snapshot as corrupt", within: 60)
         try bad.awaitLog("healing this member")
         try sound.spawn()
         expect("acknowledged", in: cluster, healed: isReceiverHealing ? ["a", "c"] : ["a"])

@@ -81,7 +81,7 @@ struct V3DiscoveryTests {
     }
 
     @Test("A missing or bad size, a duplicate name and a duplicate ID stop the member")
-    func badRegistriesAreRefused() throws {
+    func badRegistriesAreRejected() throws {
         let service = try startService(size: nil)
         let member = try ManualMember("a", in: testDir)
         func expectFailure(_ text: String, more: [String] = []) throws {

@@ -109,7 +109,7 @@ final class Registers: Sendable {
         case (200, .read): return (try? response.decodeBody().node?.value).map { .value($0) } ?? .unknown
         case (404, .read): return .value(nil)
         case (200...201, _): return .done
-        case (404, .compareAndSwap), (404, .delete), (412, .compareAndSwap): return .refused
+        case (404, .compareAndSwap), (404, .delete), (412, .compareAndSwap): return .rejected
         default: return .unknown
         }
     }

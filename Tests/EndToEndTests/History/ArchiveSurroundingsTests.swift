@@ -78,8 +78,8 @@ struct ArchiveSurroundingsTests {
         try #require(backup.succeeded, "\(backup.text)")
         try server.client().awaitArchived()
         #expect(try server.client().metric("etclite_history_gaps_total") == 0, "an unknown size is not a full disk")
-        let refused = try Server(spawning: testDir("share/data"), environment: environment)
-        #expect(refused.child.wait(seconds: Server.startSeconds) == .exit(1) && refused.log.contains("fsync of"))
+        let rejected = try Server(spawning: testDir("share/data"), environment: environment)
+        #expect(rejected.child.wait(seconds: Server.startSeconds) == .exit(1) && rejected.log.contains("fsync of"))
     }
 
     @Test func commandGetsAnyPathAsOneWord() throws {

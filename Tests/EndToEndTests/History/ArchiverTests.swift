@@ -212,7 +212,7 @@ struct ArchiverTests {
     }
 
     @Test("A member whose data directory was rolled back does not mix its new history into the archive")
-    func rolledBackMemberIsRefused() throws {
+    func rolledBackMemberIsRejected() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--archive-dir", testDir("archive")])
         try server.stop()

@@ -45,7 +45,7 @@ struct HostileHistoryTests {
             try Program.etcliteutl("verify", testDir("archive")),
             try Program.etcliteutl("restore", "--archive", testDir("archive"), "--data-dir", testDir("new")),
         ] {
-            #expect(!run.succeeded && run.text.contains("\(path) is damaged at its zstd frame: it is truncated"), "\(run.text)")
+            #expect(!run.succeeded && run.text.contains("\(path) is corrupt at its zstd frame: it is truncated"), "\(run.text)")
         }
     }
 

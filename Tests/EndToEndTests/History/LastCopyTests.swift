@@ -32,7 +32,7 @@ struct LastCopyTests {
     }
 
     @Test(arguments: ["history", "log.db.end"])
-    func memberWithoutDatabasesRefusesToStart(remaining: String) throws {
+    func memberWithoutDatabasesDoesNotStart(remaining: String) throws {
         let server = try makeMember()
         for name in Files.names(testDir("data/member")) where name != remaining { Files.remove(testDir("data/member/" + name)) }
         try server.respawn()

@@ -158,7 +158,7 @@ struct LiveHistoryTests {
         let directory = member.server.directory + "/member/history/"
         func closed() -> String? { Files.names(directory).sorted().first { $0.wholeMatch(of: /log-0+1-\d+-\w+\.db/) != nil } }
         try #require(eventually { closed() != nil })
-        // The archiver's first step would set a damaged segment aside, so the damage must come after it.
+        // The archiver's first step would set a corrupt segment aside, so the corruption must come after it.
         try #require(try eventually { try member.server.client().metric("etclite_history_bytes") ?? 0 > 0 })
         let path = directory + (closed() ?? "")
         try Files.overwrite(path, at: 0, [UInt8](repeating: 7, count: Files.size(path)))

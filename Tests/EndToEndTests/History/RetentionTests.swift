@@ -120,7 +120,7 @@ struct RetentionTests {
                 try client.put("/key", "recorded").isSuccess && history.contains("recorded") && !history.bases.isEmpty
             })
         #expect(eventually { server.log.contains("the history has a gap") && server.log.contains("the history continues") })
-        #expect(!server.log.contains("writes are refused"))
+        #expect(!server.log.contains("writes are rejected"))
     }
 
     @Test("The history gives up the space that a backup needs")
@@ -147,8 +147,8 @@ struct RetentionTests {
         #expect(backup.succeeded, "\(backup.text)")
     }
 
-    @Test("Files that are damaged, or left from replaced databases, are set aside and outlive the retention")
-    func staleAndDamagedFilesAreSetAside() throws {
+    @Test("Files that are corrupt, or left from replaced databases, are set aside and outlive the retention")
+    func staleAndCorruptFilesAreSetAside() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let history = HistoryFiles(of: server)

@@ -82,9 +82,9 @@ struct RunbookTests {
         let cluster = try start(["a", "b", "c"])
         let member = cluster.members[2]
         let runbook = try open("bad-disk", askingMember: cluster.members[0])
-        try put("/precious", Damage.value, on: member)
+        try put("/precious", Corruption.value, on: member)
         try member.stop()
-        try Damage.flippedBit.apply(to: member.directory)
+        try Corruption.flippedBit.apply(to: member.directory)
         try member.useConfigurationFile(adding: ["scrub-interval: 1s"])
         try member.spawn()
         try member.awaitLog("healed from", within: 60)
@@ -104,16 +104,16 @@ struct RunbookTests {
     func badDiskOfASingleMember(canReplay: Bool) throws {
         let member = try start(["a"]).members[0]
         let runbook = try open("bad-disk", askingMember: member)
-        try put("/precious", Damage.value, on: member)
+        try put("/precious", Corruption.value, on: member)
         try runbook.run("2.", on: member, ["COPY": testDir("copy")])
         try member.replaceDisk()
-        try Damage.flippedBit.apply(to: testDir("copy"))
+        try Corruption.flippedBit.apply(to: testDir("copy"))
         if canReplay {
             try runbook.run("4.", on: member)
-            #expect(try values(on: member, "/precious") == ["/precious": Damage.value])
+            #expect(try values(on: member, "/precious") == ["/precious": Corruption.value])
         } else {
             Files.remove(testDir("copy/member/history"))
-            try #require(try Damage.flipBit(in: testDir("copy"), file: "log.db"))
+            try #require(try Corruption.flipBit(in: testDir("copy"), file: "log.db"))
             #expect(throws: Failure.self) { try runbook.run("4.", on: member) }
             let output = try runbook.run("5.", on: member)
             #expect(output.contains("v3 /precious"), "\(output)")

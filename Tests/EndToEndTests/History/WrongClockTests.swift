@@ -35,7 +35,7 @@ struct WrongClockTests {
     }
 
     @Test(arguments: [3600, -3600])
-    func timeAtWhichTheClockWasWrongIsRefusedByAllCommands(error: Int) throws {
+    func timeAtWhichTheClockWasWrongIsRejectedByAllCommands(error: Int) throws {
         let (clock, files) = (try WrongClock(seconds: error), try TestDirectory())
         let store = try RevertFixture(flags: ["--archive-dir", files("archive")], environment: clock.environment)
         try store.put(["/k": "good"])
@@ -67,7 +67,7 @@ struct WrongClockTests {
         #expect(try store.server.client().get("/old").text.contains(/"ttl":\d{3,4}/))
     }
 
-    @Test func timeBeforeTheFirstEntryOrLongAfterAnArchiveIsRefused() throws {
+    @Test func timeBeforeTheFirstEntryOrLongAfterAnArchiveIsRejected() throws {
         let files = try TestDirectory()
         let store = try RevertFixture(flags: ["--archive-dir", files("archive")])
         try store.put(["/k": "v"])

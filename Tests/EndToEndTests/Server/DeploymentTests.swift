@@ -43,7 +43,7 @@ struct DeploymentTests {
     }
 
     @Test(arguments: [#"caf\351"#, String(repeating: String(repeating: "x", count: 99) + "/", count: 6)], [false, true])
-    func unusablePathIsRefusedBeforeAnythingIsCreated(name: String, isVariable: Bool) throws {
+    func unusablePathIsRejectedBeforeAnythingIsCreated(name: String, isVariable: Bool) throws {
         let testDir = try TestDirectory()
         let member = try ManualMember("a", in: testDir)
         let path = #""$(printf "$1")""#

@@ -56,7 +56,7 @@ struct DescriptorTests {
         }
         try a.awaitLog("client connections; no more are accepted")
         let metrics = try writer.request("GET", "/metrics").text
-        #expect(try #require(metrics.firstMatch(of: /etclite_client_connections_refused_total (\d+)/)).1 != "0")
+        #expect(try #require(metrics.firstMatch(of: /etclite_client_connections_rejected_total (\d+)/)).1 != "0")
 
         c.kill()
         try c.start()

@@ -25,7 +25,7 @@ struct FatalMessageTests {
         #expect(try command(testDir("file")) == "namei -l \(testDir("file"))")
     }
 
-    @Test func commandForDamagedLogWorksInAShell() throws {
+    @Test func commandForCorruptLogWorksInAShell() throws {
         let testDir = try TestDirectory()
         let (directory, _) = try Sample.short().copy(to: testDir("it's data"))
         try ExternalEdit.run("update hard_state set term = term + 1", on: directory + "/member/log.db")

@@ -54,7 +54,7 @@ struct GatewayTests {
         #expect(child.wait(seconds: 20) == .signal(SIGTERM))
     }
 
-    @Test func gatewayRefusesToStartWithItselfAsEndpoint() throws {
+    @Test func gatewayDoesNotStartWithItselfAsEndpoint() throws {
         let port = try Ports.free()
         let testDir = try TestDirectory()
         let arguments = [

@@ -33,7 +33,9 @@ struct SandboxTests {
     }
 
     private func expectValue(on member: LocalCluster.Member) throws {
-        func hasValue() -> Bool { (try? member.client(timeoutSeconds: 5).get("/key").decodeBody().node?.value) == Damage.value }
+        func hasValue() -> Bool {
+            (try? member.client(timeoutSeconds: 5).get("/key").decodeBody().node?.value) == Corruption.value
+        }
         _ = eventually(within: 60) { !member.isRunning || hasValue() }
         try #require(hasValue(), "\(String(describing: member.child?.termination)): \(member.log.suffix(2000))")
     }
@@ -49,7 +51,7 @@ struct SandboxTests {
         let leader = try cluster.leader()
         let member = cluster.followers(of: leader)[0]
         try member.stop()
-        try #require(eventually { try leader.client().put("/key", Damage.value).isSuccess })
+        try #require(eventually { try leader.client().put("/key", Corruption.value).isSuccess })
         try #require(
             eventually(within: 90) {
                 _ = try leader.client().put("/other", "1")
@@ -59,7 +61,7 @@ struct SandboxTests {
         try expectValue(on: member)
 
         try member.stop()
-        try Damage.missingFile.apply(to: member.directory)
+        try Corruption.missingFile.apply(to: member.directory)
         try member.spawn()
         try expectValue(on: member)
         try member.awaitLog("healed")
@@ -71,7 +73,7 @@ struct SandboxTests {
         let cluster = try makeCluster(flags: ["--archive-dir", testDir("archive"), "--archive-interval", "1s"])
         for member in cluster.members { member.flags += ["--wal-dir", member.directory + ".wal"] }
         try cluster.start()
-        try #require(eventually { try cluster.leader().client().put("/key", Damage.value).isSuccess })
+        try #require(eventually { try cluster.leader().client().put("/key", Corruption.value).isSuccess })
         #expect(
             try eventually(within: 60) { try Program.etcliteutl("get", testDir("archive"), "/key").text.contains("precious") })
         #expect(try cluster.stopAndFindViolations() == [])
@@ -84,7 +86,7 @@ struct SandboxTests {
         let user = geteuid() == 0 ? ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"] : []
         for member in cluster.members { member.launcher = launcher(user + ["etcd"]) }
         try cluster.start()
-        try #require(eventually { try cluster.leader().client().put("/key", Damage.value).isSuccess })
+        try #require(eventually { try cluster.leader().client().put("/key", Corruption.value).isSuccess })
         let leader = try cluster.leader()
         for member in cluster.followers(of: leader) + [leader] {
             try member.stop()

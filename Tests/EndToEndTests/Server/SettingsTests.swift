@@ -42,8 +42,8 @@ struct SettingsTests {
             return learner
         }
         let body = #"{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}"#
-        let refused = try leader.client().request("POST", "/v3/cluster/member/add", json: body)
-        #expect(refused.text.contains("etcdserver: too many learner members in cluster"), "\(refused.text)")
+        let rejected = try leader.client().request("POST", "/v3/cluster/member/add", json: body)
+        #expect(rejected.text.contains("etcdserver: too many learner members in cluster"), "\(rejected.text)")
         for learner in learners {
             #expect(
                 try eventually {
@@ -81,7 +81,7 @@ struct SettingsTests {
             try Run(Program.client, ["--endpoints=127.0.0.1:\(server.port)", "--command-timeout=30s", "put", "k", "v"]).succeeded)
     }
 
-    @Test func v2DeprecationRefusesOrHidesV2Keys() throws {
+    @Test func v2DeprecationRejectsOrHidesV2Keys() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         _ = try server.client().put("/k", "v")

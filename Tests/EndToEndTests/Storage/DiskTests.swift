@@ -44,7 +44,7 @@ struct DiskTests {
         #expect(
             ledger.rejections.keys.allSatisfy { $0.contains("no space left on the disk of this member") }, "\(ledger.rejections)")
         #expect(server.child.termination == nil && server.child.pid == pid)
-        #expect(eventually { server.log.contains("no space left on the device: writes are refused") })
+        #expect(eventually { server.log.contains("no space left on the device: writes are rejected") })
 
         // Shutdown does not wait for free space.
         let load = Load(
@@ -94,7 +94,7 @@ struct DiskTests {
         try disk.whileFull("filler") {
             let isStalled = try eventually(within: 60) {
                 if try client.putWithoutEcho("/new/\(acknowledged)", value).isSuccess { acknowledged += 1 }
-                return server.log.contains("writes are refused") && savedPages().isEmpty
+                return server.log.contains("writes are rejected") && savedPages().isEmpty
             }
             #expect(isStalled, "\(server.log.suffix(1000))")
             _ = try client.request("POST", "/v3/maintenance/defragment", json: "{}")

@@ -134,7 +134,7 @@ struct FileCorruptionTests {
         server.kill()
         let size = Files.size(directory + "/member/" + file)
         for percent in [0, 1, 2, 20, 40, 60, 80, 95] {
-            let corrupted = testDir("damaged")
+            let corrupted = testDir("corrupt")
             try Files.copy(directory, to: corrupted)
             let length = size / 4096 * percent / 100 * 4096 + (percent % 2) * 100
             try Files.truncate(corrupted + "/member/" + file, to: length)
@@ -159,7 +159,7 @@ struct FileCorruptionTests {
         let server = try Server(spawning: directory)
         #expect(server.child.wait(seconds: 20) == .exit(1))
         let last = server.messages.last ?? ""
-        #expect(last.contains("/member/log.db") && last.contains(location) && last.contains("is damaged"), "\(server.log)")
+        #expect(last.contains("/member/log.db") && last.contains(location) && last.contains("is corrupt"), "\(server.log)")
         let check = try Program.etcliteutl("check", directory)
         #expect(check.termination == .exit(1) && check.text.contains(location), "\(check.text)")
     }

@@ -11,12 +11,13 @@ struct HealingTests {
 
     init() throws { testDir = try TestDirectory() }
 
-    /// A stopped member that has `Damage.value`, and has compacted its log. The value has no v2 event, which start-up would read.
+    /// A stopped member that has `Corruption.value`, and has compacted its log. The value has no v2 event, which start-up would
+    /// read.
     private func makeMember(_ flags: [String] = []) throws -> Server {
         let server = try Server(
             testDir("data"), flags: ["--snapshot-count", "20", "--history-events", "1"] + flags,
             environment: ["ETCLITE_RETAINED_ENTRIES": "20"])
-        try #require(try server.client().put("/precious", Damage.value).isSuccess)
+        try #require(try server.client().put("/precious", Corruption.value).isSuccess)
         try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
         let load = Load(on: server.port, ledger, .init(writers: 3, round: 1))
         let isCompacted = eventually { server.log.contains("cutting the log") }
@@ -36,7 +37,7 @@ struct HealingTests {
 
     private func expectData(on server: Server) throws {
         try ledger.expectNoViolations(on: server)
-        #expect(try server.client().get("/precious").decodeBody().node?.value == Damage.value)
+        #expect(try server.client().get("/precious").decodeBody().node?.value == Corruption.value)
         #expect(try V3JSONClient(port: server.port).range("k").states.count == 1)
         #expect(try server.client().put("/after", "1").isSuccess)
         #expect(try server.stop() == .signal(SIGTERM))
@@ -50,8 +51,8 @@ struct HealingTests {
         let server = try makeMember(["--scrub-interval", "1s"])
         try server.restart()
         #expect(eventually { metrics(server).contains(/\netclite_scrub_passes_total [1-9]/) })
-        try #require(try Damage.flipBit(in: server.directory))
-        #expect(eventually { metrics(server).contains("etclite_damaged_files_kept 1") }, "\(server.log)")
+        try #require(try Corruption.flipBit(in: server.directory))
+        #expect(eventually { metrics(server).contains("etclite_corrupt_files_kept 1") }, "\(server.log)")
         #expect(try String(contentsOfFile: "/proc/\(server.child.pid)/comm", encoding: .utf8) == "etclite\n")
         try expectHealed(server)
         #expect(eventually { server.log.contains("healed from its history and its log") })
@@ -59,10 +60,10 @@ struct HealingTests {
         #expect(reason.contains("the checksum of page") && Files.exists(server.directory + "/member/damaged/tree.db"))
     }
 
-    @Test(arguments: [Damage.missingFile, .emptyFile])
-    func lostStateIsRebuiltAfterLogCompaction(damage: Damage) throws {
+    @Test(arguments: [Corruption.missingFile, .emptyFile])
+    func lostStateIsRebuiltAfterLogCompaction(corruption: Corruption) throws {
         let server = try makeMember()
-        try damage.apply(to: server.directory)
+        try corruption.apply(to: server.directory)
         try server.restart()
         try expectHealed(server)
     }
@@ -70,14 +71,14 @@ struct HealingTests {
     @Test func readOfBadPageHealsFromCompleteLogWithoutHistory() throws {
         let server = try Server(
             testDir("data"), flags: ["--history-retention", "0", "--scrub-interval", "0", "--history-events", "1"])
-        try #require(try server.client().put("/precious", Damage.value).isSuccess)
+        try #require(try server.client().put("/precious", Corruption.value).isSuccess)
         try #require(try server.client().put("/later", "1").isSuccess)
         try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
         try server.stop()
-        try Damage.flippedBit.apply(to: server.directory)
+        try Corruption.flippedBit.apply(to: server.directory)
         try server.restart()
         if let response = try? server.client().get("/precious") {
-            #expect(try response.decodeBody().node?.value == Damage.value)
+            #expect(try response.decodeBody().node?.value == Corruption.value)
         }
         try expectHealed(server)
         #expect(eventually { server.log.contains("restarting to heal") && server.log.contains("healed from its log") })
@@ -85,9 +86,9 @@ struct HealingTests {
 
     @Test func unreadablePreviousValueMakesTheMemberCheckItself() throws {
         let server = try Server(testDir("data"), flags: ["--scrub-interval", "0"])
-        try #require(try V3JSONClient(port: server.port).put("precious", Damage.value) != nil)
+        try #require(try V3JSONClient(port: server.port).put("precious", Corruption.value) != nil)
         try server.stop()
-        try Damage.flippedBit.apply(to: server.directory)
+        try Corruption.flippedBit.apply(to: server.directory)
         try server.restart()
         let client = V3JSONClient(port: server.port)
         try #require(try client.put("precious", "new") != nil)
@@ -102,15 +103,15 @@ struct HealingTests {
         try FileManager.default.createDirectory(atPath: member + "/damaged", withIntermediateDirectories: false)
         try Files.copy(member + "/tree.db", to: member + "/damaged/tree.db")
         try Files.write([], to: member + "/damaged/diverged")
-        try Damage.missingFile.apply(to: server.directory)
+        try Corruption.missingFile.apply(to: server.directory)
         let salvage = try Program.etcliteutl("salvage", server.directory, "--into", testDir("new"))
         #expect(!salvage.succeeded && !Files.exists(testDir("new")), "\(salvage.text)")
     }
 
     @Test func killAtEachStepOfHealingIsHarmless() throws {
         let server = try makeMember()
-        try Damage.flippedBit.apply(to: server.directory)
-        let damaged = try Files.read(server.directory + "/member/tree.db")
+        try Corruption.flippedBit.apply(to: server.directory)
+        let corrupt = try Files.read(server.directory + "/member/tree.db")
         let steps = ["heal.marked", "heal.obtained", "install.staged", "heal.moved", "install.old-removed", "install.swapped"]
         for failpoint in steps + ["heal.before-finish", "heal.finished"] {
             try server.respawn(environment: ["ETCLITE_FAILPOINT": failpoint])
@@ -119,21 +120,21 @@ struct HealingTests {
         }
         try server.restart()
         try expectData(on: server)
-        let flipped = try #require(Data(damaged).range(of: Data(Damage.value.utf8.prefix(400)))).lowerBound
+        let flipped = try #require(Data(corrupt).range(of: Data(Corruption.value.utf8.prefix(400)))).lowerBound
         let kept = try Files.read(server.directory + "/member/damaged/tree.db")
-        #expect(kept.dropFirst(flipped).prefix(12_000) == damaged.dropFirst(flipped).prefix(12_000))
+        #expect(kept.dropFirst(flipped).prefix(12_000) == corrupt.dropFirst(flipped).prefix(12_000))
     }
 
     @Test(arguments: [false, true])
     func memberThatCannotHealStaysDownAndNamesSalvageOnlyAsTheLastResort(hasHistory: Bool) throws {
         let server = try makeMember(hasHistory ? ["--auto-heal=false"] : ["--history-retention", "0"])
         let (check, salvage) = ("check \(server.directory)", "salvage \(server.directory) --into \(server.directory).salvaged")
-        try Damage.flippedBit.apply(to: server.directory)
+        try Corruption.flippedBit.apply(to: server.directory)
         for start in 1...2 {
             try server.respawn()
             #expect(server.child.wait(seconds: 60) == .exit(1))
             let last = server.messages.last ?? ""
-            #expect(last.contains("/member/tree.db is damaged"), "\(server.log)")
+            #expect(last.contains("/member/tree.db is corrupt"), "\(server.log)")
             #expect(last.hasSuffix("run: etcliteutl \(hasHistory ? check : salvage)"), "\(last)")
             #expect(start == 1 || !server.log.contains("ready to serve"))
         }
@@ -172,14 +173,14 @@ struct HealingTests {
         #expect(!Files.names(server.directory + "/member").contains { ["needs-healing", "damaged"].contains($0) })
     }
 
-    @Test func earlierDamagedFilesAreKeptAndTheFourthHealingNeedsAnOperator() throws {
+    @Test func earlierCorruptFilesAreKeptAndTheFourthHealingNeedsAnOperator() throws {
         let server = try makeMember()
         for _ in 1...3 {
-            try Damage.emptyFile.apply(to: server.directory)
+            try Corruption.emptyFile.apply(to: server.directory)
             try server.restart()
             try server.stop()
         }
-        try Damage.emptyFile.apply(to: server.directory)
+        try Corruption.emptyFile.apply(to: server.directory)
         try server.respawn()
         #expect(server.child.wait(seconds: 60) == .exit(1))
         #expect(Files.exists(server.directory + "/member/damaged/earlier/earlier/tree.db"))
@@ -188,9 +189,9 @@ struct HealingTests {
         try expectHealed(server)
     }
 
-    @Test func recurringDamageEndsTheRestarts() throws {
+    @Test func recurringCorruptionEndsTheRestarts() throws {
         let server = try makeMember()
-        try Damage.flippedBit.apply(to: server.directory)
+        try Corruption.flippedBit.apply(to: server.directory)
         try server.respawn(environment: ["ETCLITE_RESTARTS": "3"])
         #expect(server.child.wait(seconds: 60) == .exit(1))
         #expect(server.messages.last?.contains("it has healed 3 times in a row") == true, "\(server.log)")

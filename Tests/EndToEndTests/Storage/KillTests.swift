@@ -20,7 +20,7 @@ struct KillTests {
             usleep(UInt32.random(in: 150_000...700_000, using: &generator))
             server.kill()
             try load.stop()
-            // A kill during start-up must not damage the directory either.
+            // A kill during start-up must not corrupt the directory either.
             if round % 2 == 0 {
                 try server.respawn()
                 usleep(UInt32.random(in: 0...250_000, using: &generator))

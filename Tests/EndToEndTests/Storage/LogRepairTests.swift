@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@Suite("A damaged log", .blocking)
+@Suite("A corrupt log", .blocking)
 struct LogRepairTests {
     private let testDir: TestDirectory
 
@@ -21,7 +21,7 @@ struct LogRepairTests {
         try Files.overwrite(path, at: offset / 1024 * 1024, [UInt8](repeating: 0, count: 1024))
     }
 
-    @Test func compactionDiscardsADamagedEntry() throws {
+    @Test func compactionDiscardsACorruptEntry() throws {
         let server = try Server(testDir("data"))
         // Start-up reads the last 512 entries.
         try write(600, to: server)
@@ -58,7 +58,7 @@ struct LogRepairTests {
     }
 
     @Test(arguments: [20, 60])
-    func unappliedEntriesAreNeverDiscarded(damaged: Int) throws {
+    func unappliedEntriesAreNeverDiscarded(corrupt: Int) throws {
         let server = try Server(testDir("data"))
         let state = testDir("data/member/tree.db")
         try write(40, to: server)
@@ -68,10 +68,10 @@ struct LogRepairTests {
         try write(80, to: server)
         try server.stop()
         try Files.write(older, to: state)
-        try destroyEntry(damaged)
+        try destroyEntry(corrupt)
         let log = try Files.read(testDir("data/member/log.db"))
         try server.respawn()
-        if damaged < 40 {
+        if corrupt < 40 {
             try server.waitUntilReady()
             #expect(try server.files().files.count == 80)
         } else {

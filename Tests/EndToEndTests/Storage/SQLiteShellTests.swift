@@ -39,7 +39,7 @@ struct SQLiteShellTests {
         #expect(hasRemainingTTL)
         let year = Calendar(identifier: .gregorian).component(.year, from: Date())
         let entry = try entries(server.directory).first { $0.contains("|/a/b|") } ?? ""
-        #expect(entry.contains("|keys|set|/a/b|hello|\(year)-") && entry.contains("|127.0.0.1:"), "\(entry)")
+        #expect(entry.contains("|v2|set|/a/b|hello|\(year)-") && entry.contains("|127.0.0.1:"), "\(entry)")
 
         // After the kill all data is in the WAL. The shell is the only connection, so it is the last to close the files.
         server.kill()

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `etcliteutl salvage` on files with damaged pages: each key is restored with its last value, or reported.
+/// `etcliteutl salvage` on files with corrupt pages: each key is restored with its last value, or reported.
 @Suite("Salvage", .blocking)
 struct SalvageTests {
     private struct Report: Decodable {
@@ -16,7 +16,7 @@ struct SalvageTests {
         let lostKeys: [Key]
         let lostRanges: [Range]
         let problems: [String]
-        let damagedPages: [Int]
+        let corruptPages: [Int]
         let revision: Int64
 
         /// - Parameter name: The API and the key, such as `v3 /k`.
@@ -87,7 +87,7 @@ struct SalvageTests {
         try tables.flatMap { try query(file, "SELECT rootpage FROM sqlite_schema WHERE name = '\($0)'") }.compactMap { Int($0) }
     }
 
-    private func damage(_ pages: [Int], of file: String) throws {
+    private func corrupt(_ pages: [Int], of file: String) throws {
         for page in pages {
             try Files.overwrite(file, at: (page - 1) * Self.pageBytes, [UInt8](repeating: 0x5a, count: 600))
         }
@@ -114,7 +114,7 @@ struct SalvageTests {
         return (report, found.count)
     }
 
-    @Test func everyKeyIsRestoredOrReportedWhicheverPagesAreDamaged() throws {
+    @Test func everyKeyIsRestoredOrReportedWhicheverPagesAreCorrupt() throws {
         let testDir = try TestDirectory()
         let expected = try makeCompacted(at: testDir("data"))
         let file = testDir("data") + "/member/tree.db"
@@ -130,18 +130,20 @@ struct SalvageTests {
         }
         let groups = (0..<Soak.count(3, soak: 100)).map { _ in Array(rows.shuffled(using: &generator).prefix(8)) }
         var lossy = 0
-        for damaged in singles.map({ [$0] }) + groups + [roots] {
+        for badPages in singles.map({ [$0] }) + groups + [roots] {
             try Files.write(original, to: file)
-            try damage(damaged, of: file)
+            try corrupt(badPages, of: file)
             let before = try Files.read(file)
-            let (report, restored) = try salvage(testDir("data"), into: testDir("new"), expected, "pages \(damaged)")
+            let (report, restored) = try salvage(testDir("data"), into: testDir("new"), expected, "pages \(badPages)")
             #expect(try Files.read(file) == before)
-            #expect(!report.canReplay && Set(report.damagedPages).isSubset(of: damaged))
-            if damaged.count == 1 { #expect(restored >= expected.count - 45, "page \(damaged) lost more than it holds") }
-            if damaged == [1] || damaged == [roots[2]] || damaged == [roots[3]] { #expect(report.lossless, "page \(damaged)") }
+            #expect(!report.canReplay && Set(report.corruptPages).isSubset(of: badPages))
+            if badPages.count == 1 { #expect(restored >= expected.count - 45, "page \(badPages) lost more than it holds") }
+            if badPages == [1] || badPages == [roots[2]] || badPages == [roots[3]] {
+                #expect(report.lossless, "page \(badPages)")
+            }
             lossy += report.lostKeys.isEmpty && report.lostRanges.isEmpty ? 0 : 1
         }
-        #expect(lossy >= 2, "the damage may be missing the data")
+        #expect(lossy >= 2, "the corruption may be missing the data")
     }
 
     @Test func backupWithAnUnreadableValueNamesItsKeyAndTheResultServesTheRest() throws {
@@ -155,7 +157,7 @@ struct SalvageTests {
         let offset = try #require(
             Data(try Files.read(testDir("backup.db"))).range(
                 of: Data(String(repeating: "LOST", count: 1000).utf8), options: .backwards))
-        try damage([offset.lowerBound / Self.pageBytes + 1], of: testDir("backup.db"))
+        try corrupt([offset.lowerBound / Self.pageBytes + 1], of: testDir("backup.db"))
 
         let text = try Program.etcliteutl("salvage", testDir("backup.db"), "--into", testDir("text")).text
         #expect(text.contains("unreadable: v3 /victim\n") && text.contains("DATA WAS LOST"), "\(text)")
@@ -180,13 +182,13 @@ struct SalvageTests {
         expected["v2 /late"] = "1"
         try server.stop()
         try Files.write(old, to: file)
-        try damage(rootPages(file, "nodes", "newest", "change_values"), of: file)
+        try corrupt(rootPages(file, "nodes", "newest", "change_values"), of: file)
         // Healing moves the file here before it installs a replacement.
         try FileManager.default.createDirectory(
             atPath: testDir("data") + "/member/needs-healing", withIntermediateDirectories: true)
         try FileManager.default.moveItem(atPath: file, toPath: testDir("data") + "/member/needs-healing/tree.db")
         let (report, _) = try salvage(testDir("data"), into: testDir("new"), expected)
-        #expect(report.lossless && report.damagedPages.count == 3, "\(report)")
+        #expect(report.lossless && report.corruptPages.count == 3, "\(report)")
     }
 
     @Test func logAfterTheStateDatabaseIsAppliedOnlyIfNoKeyIsLost() throws {
@@ -200,10 +202,10 @@ struct SalvageTests {
         expected[changed] = "later"
         try server.stop()
         try Files.write(old, to: file)
-        try damage(rootPages(file, "newest"), of: file)
+        try corrupt(rootPages(file, "newest"), of: file)
         #expect(try salvage(testDir("data"), into: testDir("new"), expected).report.lossless)
 
-        try damage(rootPages(file, "nodes"), of: file)
+        try corrupt(rootPages(file, "nodes"), of: file)
         let (report, _) = try salvage(testDir("data"), into: testDir("new"), expected)
         #expect(report.lostKeys.filter { $0.reason == "outdated" }.map { "v3 " + $0.key } == [changed])
         #expect(report.problems.contains { $0.contains("were not applied: 1 writes") }, "\(report.problems)")
@@ -234,7 +236,7 @@ struct SalvageTests {
             try #require(try client.call("auth/enable", [:]) != nil)
         }
         let file = testDir("data") + "/member/tree.db"
-        try damage(rootPages(file, "v3_auth"), of: file)
+        try corrupt(rootPages(file, "v3_auth"), of: file)
         let (report, _) = try salvage(testDir("data"), into: testDir("new"), expected)
         #expect(report.problems.contains { $0.contains("authentication is on") }, "\(report.problems)")
         let server = try Server(testDir("new"))
@@ -242,9 +244,9 @@ struct SalvageTests {
         #expect(try client.put("/a", "1") == nil)
         #expect(try client.call("auth/authenticate", ["name": "root", "password": "secret"]) != nil)
 
-        try damage(rootPages(file, "v3_users"), of: file)
-        let refused = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"))
-        #expect(refused.termination == .exit(1) && refused.text.contains("--without-auth") && !Files.exists(testDir("open")))
+        try corrupt(rootPages(file, "v3_users"), of: file)
+        let rejected = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"))
+        #expect(rejected.termination == .exit(1) && rejected.text.contains("--without-auth") && !Files.exists(testDir("open")))
         let forced = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"), "--without-auth")
         #expect(forced.termination == .exit(1) && forced.text.contains("v3 AUTHENTICATION IS OFF"), "\(forced.text)")
         #expect(Files.exists(testDir("open")))
@@ -254,7 +256,7 @@ struct SalvageTests {
         let testDir = try TestDirectory()
         let expected = try makeCompacted(at: testDir("data"))
         for (directory, command) in [(testDir("data"), "salvage"), (testDir("data-full"), "replay")] {
-            try damage(rootPages(directory + "/member/tree.db", "nodes"), of: directory + "/member/tree.db")
+            try corrupt(rootPages(directory + "/member/tree.db", "nodes"), of: directory + "/member/tree.db")
             let check = try Program.etcliteutl("check", directory)
             #expect(check.text.hasSuffix("etcliteutl \(command) \(directory) --into \(directory).new\n"), "\(check.text)")
             #expect(try salvage(directory, into: testDir("new"), expected).report.canReplay == (command == "replay"))

@@ -18,8 +18,8 @@ struct SmallDiskTests {
         }
     }
 
-    @Test("A range delete that would not fit on the disk is refused, and smaller ones make space")
-    func deletionThatDoesNotFitIsRefused() throws {
+    @Test("A range delete that would not fit on the disk is rejected, and smaller ones make space")
+    func deletionThatDoesNotFitIsRejected() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 26)
         let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"])
@@ -32,8 +32,8 @@ struct SmallDiskTests {
         let rows = { (try? Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM newest").text) ?? "" }
         try #require(eventually { rows() == "30000\n" })
         let all = #"{"key":"\#(key(0))","range_end":"\#(key(30_000))"}"#
-        let refusal = try server.client().request("POST", "/v3/kv/deleterange", json: all)
-        try #require(refusal.text.contains("too little disk space to delete 30000 keys at once"), "\(refusal.text)")
+        let rejection = try server.client().request("POST", "/v3/kv/deleterange", json: all)
+        try #require(rejection.text.contains("too little disk space to delete 30000 keys at once"), "\(rejection.text)")
         for start in stride(from: 0, to: 30_000, by: 5000) {
             let part = try #require(try client.call("kv/deleterange", ["key": key(start), "range_end": key(start + 5000)]))
             #expect(part["deleted"] as? String == "5000")
@@ -44,7 +44,7 @@ struct SmallDiskTests {
         #expect(try client.put("/after", "1") != nil)
     }
 
-    @Test("A scratch directory that is too small is not reported as a damaged backup")
+    @Test("A scratch directory that is too small is not reported as a corrupt backup")
     func verifyDoesNotBlameBackupForFullScratchDisk() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 1)
@@ -78,7 +78,7 @@ struct SmallDiskTests {
             if number >= 180, number % 10 == 0 { try disk.fill("filler") }
             #expect(try eventually { try leader.client().putWithoutEcho("/\(number % 180)", value).isSuccess })
             let others = cluster.members.filter { $0 !== full }
-            if number % 50 == 49 { try #require(!others.contains { $0.log.contains("writes are refused") }, "write \(number)") }
+            if number % 50 == 49 { try #require(!others.contains { $0.log.contains("writes are rejected") }, "write \(number)") }
         }
         Files.remove(disk.path + "/filler")
         #expect(try leader.client().put("/last", "1").isSuccess)

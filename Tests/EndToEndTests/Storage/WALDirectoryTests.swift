@@ -25,7 +25,7 @@ struct WALDirectoryTests {
         server.kill()
     }
 
-    private func expectRefusal(
+    private func expectRejection(
         _ directory: String, _ walDirectory: String?, _ text: String, sourceLocation: SourceLocation = #_sourceLocation
     ) throws {
         let server = try Server(spawning: directory, flags: flags(walDirectory))
@@ -55,13 +55,13 @@ struct WALDirectoryTests {
     }
 
     @Test("A member whose WAL directory is missing or empty does not start, with or without the flag")
-    func missingLogIsRefused() throws {
+    func missingLogIsRejected() throws {
         try run(data, wal, writing: "/a")
         try shell("mv wal unmounted")
-        try expectRefusal(data, wal, "Mount that disk")
+        try expectRejection(data, wal, "Mount that disk")
         #expect(!Files.exists(wal))
         try shell("mkdir wal; rm data/member/tree.db*")
-        for requested in [wal, nil, testDir("other")] { try expectRefusal(data, requested, "Mount that disk") }
+        for requested in [wal, nil, testDir("other")] { try expectRejection(data, requested, "Mount that disk") }
         #expect(Files.names(wal).isEmpty)
         #expect(try Program.etcliteutl("check", data).text.contains("Mount that disk"))
         try shell("rmdir wal; mv unmounted wal")
@@ -69,23 +69,23 @@ struct WALDirectoryTests {
     }
 
     @Test("A WAL directory serves one data directory only")
-    func foreignLogIsRefused() throws {
+    func foreignLogIsRejected() throws {
         let server = try Server(data, flags: flags(wal))
         try #require(try server.client().put("/a", "v").isSuccess)
-        try expectRefusal(testDir("second"), wal, "give each member its own --wal-dir")
+        try expectRejection(testDir("second"), wal, "give each member its own --wal-dir")
         #expect(!Files.exists(testDir("second")))
         server.kill()
         try run(testDir("second"), testDir("wal2"), writing: "/other")
-        try expectRefusal(testDir("second"), wal, "give each member its own --wal-dir")
+        try expectRejection(testDir("second"), wal, "give each member its own --wal-dir")
         try run(data, wal, expecting: ["/a"], writing: "/b")
         Files.remove(data)
-        try expectRefusal(data, wal, "to set its log aside")
+        try expectRejection(data, wal, "to set its log aside")
     }
 
     @Test("The WAL of an etcd stops a new member, and is left alone by an existing one")
     func etcdWALIsPreserved() throws {
         try shell("mkdir wal; echo etcd > wal/0000000000000000-0000000000000000.wal")
-        try expectRefusal(data, wal, "holds the WAL of an etcd member")
+        try expectRejection(data, wal, "holds the WAL of an etcd member")
         try run(data, nil, writing: "/a")
         try run(data, wal, expecting: ["/a"], writing: "/b")
         try run(data, nil, expecting: ["/a", "/b"], writing: "/c")
@@ -111,10 +111,10 @@ struct WALDirectoryTests {
     func copiesAreIndependent() throws {
         try run(data, wal, writing: "/a")
         try shell("cp -a data copy; cp -a wal wal-copy; cp -a wal wal-stale")
-        for requested in [wal, nil] { try expectRefusal(testDir("copy"), requested, "is a copy of") }
+        for requested in [wal, nil] { try expectRejection(testDir("copy"), requested, "is a copy of") }
         try run(data, wal, expecting: ["/a"], writing: "/original")
         try run(testDir("copy"), testDir("wal-copy"), expecting: ["/a"], writing: "/copy")
-        try expectRefusal(data, testDir("wal-stale"), "outdated copy")
+        try expectRejection(data, testDir("wal-stale"), "outdated copy")
         try shell("mv data renamed; mv wal wal-renamed")
         try run(testDir("renamed"), testDir("wal-renamed"), expecting: ["/a", "/original"], writing: "/b")
     }
@@ -133,9 +133,9 @@ struct WALDirectoryTests {
         try run(data, wal, writing: "/a")
         #expect(try Program.etcliteutl(command, data, "--into", testDir("new")).succeeded)
         try shell("mv data old; mv new data")
-        let refused = try Server(spawning: data, flags: flags(wal))
-        #expect(refused.child.wait(seconds: 60) == .exit(1))
-        try shell(String(try #require(refused.log.firstMatch(of: /run: (mv .*)/), "\(refused.log)").1))
+        let rejected = try Server(spawning: data, flags: flags(wal))
+        #expect(rejected.child.wait(seconds: 60) == .exit(1))
+        try shell(String(try #require(rejected.log.firstMatch(of: /run: (mv .*)/), "\(rejected.log)").1))
         try run(data, wal, expecting: ["/a"], writing: "/b")
         #expect(try Program.etcliteutl("check", testDir("old")).text.contains("holds another log now"))
     }
@@ -161,7 +161,7 @@ struct WALDirectoryTests {
         try #require(try server.client().put("/a", "v").isSuccess)
         server.kill()
         try shell("mkdir kept; mv wal/log.db-wal wal/log.db-shm kept")
-        try expectRefusal(data, wal, "acknowledged writes or a vote are lost")
+        try expectRejection(data, wal, "acknowledged writes or a vote are lost")
         try shell("mv kept/* wal")
         try server.restart()
         Files.remove(wal)
@@ -206,7 +206,7 @@ struct WALDirectoryTests {
         try lagging.start()
         try awaitLastKey()
         try lagging.stop()
-        try Damage.missingFile.apply(to: lagging.directory)
+        try Corruption.missingFile.apply(to: lagging.directory)
         try lagging.start()
         try awaitLastKey()
         for member in cluster.members { member.kill() }

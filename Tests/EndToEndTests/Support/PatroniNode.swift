@@ -2,7 +2,7 @@ import Foundation
 
 /// A PostgreSQL instance managed by Patroni. Both are killed on deinit.
 ///
-/// PostgreSQL refuses to run as root, so it runs as Debian's `postgres` user when the tests run as root.
+/// PostgreSQL does not run as root, so it runs as Debian's `postgres` user when the tests run as root.
 final class PatroniNode {
     let name: String
     let directory: String

@@ -182,9 +182,9 @@ struct EtcdMigrationTests {
 
         var bytes = try Files.read(testDir("saved.db"))
         bytes[bytes.count / 2] ^= 1
-        try Files.write(bytes, to: testDir("damaged.db"))
+        try Files.write(bytes, to: testDir("corrupt.db"))
         let rejected = try Run(
-            Program.client, ["snapshot", "restore", testDir("damaged.db"), "--data-dir", testDir("none")],
+            Program.client, ["snapshot", "restore", testDir("corrupt.db"), "--data-dir", testDir("none")],
             environment: environment)
         #expect(!rejected.succeeded && rejected.text.contains("SHA-256"), "\(rejected.text)")
     }

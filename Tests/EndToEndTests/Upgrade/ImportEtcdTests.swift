@@ -25,7 +25,7 @@ struct ImportEtcdTests {
             _ = try member.awaitTermination()
         }
 
-        func expectRefusal(_ text: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        func expectRejection(_ text: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
             let termination = try member.awaitTermination()
             #expect(termination == .exit(1) && member.log.contains(text), "\(member.log)", sourceLocation: sourceLocation)
         }
@@ -69,7 +69,7 @@ struct ImportEtcdTests {
         var isSetAside: Bool { Files.exists(directory + "/etcd-original") }
 
         /// Overwrites each occurrence of some bytes in etcd's database.
-        func damage(_ old: some Sequence<UInt8>, with new: some Sequence<UInt8>) throws {
+        func corrupt(_ old: some Sequence<UInt8>, with new: some Sequence<UInt8>) throws {
             let (bytes, old) = (Data(try Files.read(database)), Data(old))
             var start = 0
             while let range = bytes.range(of: old, in: start..<bytes.count) {
@@ -123,7 +123,7 @@ struct ImportEtcdTests {
         try node.stop()
         let files = try Self.digests(node.directory + "/member")
         try node.member.spawn(bootstrapFlags: node.flags)
-        try node.expectRefusal("--import-etcd")
+        try node.expectRejection("--import-etcd")
         #expect(Files.names(node.directory) == ["member"])
 
         for _ in 0..<2 {
@@ -141,7 +141,7 @@ struct ImportEtcdTests {
             Files.remove(node.directory + "/member/" + name)
         }
         try node.spawnImport()
-        try node.expectRefusal("log.db")
+        try node.expectRejection("log.db")
 
         #expect(try Self.digests(node.directory + "/etcd-original/member") == files)
         Files.remove(node.directory + "/member")
@@ -176,7 +176,7 @@ struct ImportEtcdTests {
         try node.stop()
         try disk.fill("filler", blocks: [1 << 20])
         try node.spawnImport()
-        try node.expectRefusal("MiB of free space")
+        try node.expectRejection("MiB of free space")
         #expect(Files.names(node.directory).sorted() == ["filler", "member"])
         Files.remove(disk.path + "/filler")
         try node.spawnImport()
@@ -215,7 +215,7 @@ struct ImportEtcdTests {
         // Its data directory was not mounted.
         try FileManager.default.moveItem(atPath: last.directory, toPath: testDir("copy"))
         try last.spawnImport()
-        try last.expectRefusal("was imported from etcd, but this data directory is empty")
+        try last.expectRejection("was imported from etcd, but this data directory is empty")
         Files.remove(last.directory)
 
         try Files.copy(testDir("copy"), to: last.directory)
@@ -229,7 +229,7 @@ struct ImportEtcdTests {
         Files.remove(last.directory)
         try Files.copy(testDir("copy"), to: last.directory)
         try last.spawnImport()
-        try last.expectRefusal("was imported before")
+        try last.expectRejection("was imported before")
     }
 
     @Test("A cluster that grew as with kubeadm keeps its voters and its learner, whatever --initial-cluster says")
@@ -271,11 +271,11 @@ struct ImportEtcdTests {
         try nodes[0].spawnImport(["--force-new-cluster"])
         #expect(try nodes[0].keys() == keys && nodes[0].membership().count == 2)
         try nodes[1].spawnImport()
-        try nodes[1].expectRefusal("does not belong to the imported cluster")
+        try nodes[1].expectRejection("does not belong to the imported cluster")
     }
 
     @Test("Two members that differ move no files, and the third decides which is imported")
-    func damagedMemberIsOutvoted() throws {
+    func corruptMemberIsOutvoted() throws {
         let testDir = try TestDirectory()
         let nodes = try Self.etcd(["a", "b", "c"], in: testDir)
         try nodes[0].put(0..<5)
@@ -286,7 +286,7 @@ struct ImportEtcdTests {
         try nodes[0].put(20..<22)
         let keys = try nodes[1].keys()
         for node in nodes[...1] { try node.stop() }
-        try nodes[0].damage("/k/17".utf8, with: "/k/71".utf8)
+        try nodes[0].corrupt("/k/17".utf8, with: "/k/71".utf8)
         for node in nodes[...1] { try node.spawnImport() }
         for node in nodes[...1] { try node.member.awaitLog("no majority confirms either") }
         #expect(!nodes[0].isSetAside && !nodes[1].isSetAside)
@@ -312,7 +312,7 @@ struct ImportEtcdTests {
         #expect(forced.succeeded && forced.text.contains("CORRUPT"), "\(forced.text)")
         for flags in [[], ["--force-new-cluster"]] {
             try node.spawnImport(flags)
-            try node.expectRefusal("etcdctl alarm disarm")
+            try node.expectRejection("etcdctl alarm disarm")
             try #require(Files.names(node.directory) == ["member"])
         }
         try node.spawnEtcd()
@@ -350,14 +350,14 @@ struct ImportEtcdTests {
         #expect(try node.keys() == keys && node.call("lease/leases")["leases"] == nil)
     }
 
-    @Test("A database that cannot be converted is refused while etcd's files are in place")
+    @Test("A database that cannot be converted is rejected while etcd's files are in place")
     func failedConversionMovesNothing() throws {
         let testDir = try TestDirectory()
         let node = try Self.etcd(["a"], in: testDir)[0]
         try node.stop()
-        try node.damage([0x0a, 5] + Array("/k/17".utf8), with: [0x0a, 0x7f])
+        try node.corrupt([0x0a, 5] + Array("/k/17".utf8), with: [0x0a, 0x7f])
         try node.spawnImport()
-        try node.expectRefusal("cannot be decoded")
+        try node.expectRejection("cannot be decoded")
         #expect(Files.names(node.directory) == ["member"])
     }
 

@@ -18,7 +18,7 @@ struct PrereleaseTests {
         try Program.etcliteutl("restore", testDir(name), "--data-dir", testDir("new"))
     }
 
-    @Test func directoryAndArchiveAreRefusedUnchanged() throws {
+    @Test func directoryAndArchiveAreRejectedUnchanged() throws {
         func contents() throws -> String {
             try Run("find", [testDir("data"), testDir("archive"), "-print", "-type", "f", "-exec", "cksum", "{}", "+"]).text
         }
@@ -57,7 +57,7 @@ struct PrereleaseTests {
         #expect(!long.succeeded && long.text.contains("exceeds 72 bytes"), "\(long.text)")
     }
 
-    @Test func backupWithWhichNoRootCouldLogInIsRefused() throws {
+    @Test func backupWithWhichNoRootCouldLogInIsRejected() throws {
         let run = try restore("locked.db")
         #expect(!run.succeeded && run.text.contains("no root could log in") && !Files.exists(testDir("new")), "\(run.text)")
     }
@@ -67,17 +67,17 @@ struct PrereleaseTests {
         "ALTER TABLE leases ADD COLUMN more TEXT",
         "DROP TABLE past_values; CREATE VIEW past_values AS SELECT 1 AS \"index\" WHERE 0",
     ])
-    func modifiedBackupIsRefused(sql: String) throws {
+    func modifiedBackupIsRejected(sql: String) throws {
         try Connection(testDir("backup.db"), as: .scratch).execute(sql)
         let run = try restore("backup.db")
-        #expect(run.text.contains("backup.db is damaged") && !Files.exists(testDir("new")), "\(run.text)")
+        #expect(run.text.contains("backup.db is corrupt") && !Files.exists(testDir("new")), "\(run.text)")
     }
 
     /// No hash covers a value that was overwritten, so only the page checksum shows this.
-    @Test func flippedBitInTheHistoryIsRefused() throws {
+    @Test func flippedBitInTheHistoryIsRejected() throws {
         let offset = try #require(Data(Files.read(testDir("backup.db"))).range(of: Data("overwritten".utf8))).lowerBound
         try Files.overwrite(testDir("backup.db"), at: offset, Array("n".utf8))
         let run = try restore("backup.db")
-        #expect(run.text.contains("backup.db is damaged") && !Files.exists(testDir("new")), "\(run.text)")
+        #expect(run.text.contains("backup.db is corrupt") && !Files.exists(testDir("new")), "\(run.text)")
     }
 }

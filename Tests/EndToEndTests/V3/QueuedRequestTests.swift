@@ -73,7 +73,7 @@ struct QueuedRequestTests {
         }
     }
 
-    @Test func fullDiskAnswersAllWaitingWritesAndAppliesNoneThatItRefused() throws {
+    @Test func fullDiskAnswersAllWaitingWritesAndAppliesNoneThatItRejected() throws {
         let testDir = try TestDirectory()
         let disk = try FillingDisk(at: "log.db-wal", in: testDir)
         let environment = disk.environment.merging(["ETCLITE_FAILPOINT": Self.slowLog]) { $1 }
@@ -81,15 +81,15 @@ struct QueuedRequestTests {
         let waiting = try queue("Put", Self.puts, on: server)
         try disk.arm()
         let responses = try waiting.map { try $0.receiveResponse() }
-        let (served, refused) = (
+        let (served, rejected) = (
             keys(of: responses, containing: "HTTP/1.1 200"), keys(of: responses, containing: "space exceeded")
         )
         // Only the write that was being replicated has an unknown outcome.
-        #expect(!refused.isEmpty && served.count + refused.count >= waiting.count - 1)
+        #expect(!rejected.isEmpty && served.count + rejected.count >= waiting.count - 1)
         disk.freeSpace()
         let client = V3JSONClient(port: server.port)
         try #require(try eventually(within: 60) { try client.put("/after", "1") != nil })
         let stored = Set(try client.range("/k/").states.map(\.key))
-        #expect(stored.isSuperset(of: served) && stored.isDisjoint(with: refused))
+        #expect(stored.isSuperset(of: served) && stored.isDisjoint(with: rejected))
     }
 }

@@ -76,7 +76,7 @@ struct V3CorruptionTests {
         #expect(server.child.wait(seconds: 20) == .exit(1), "\(context): \(server.log.suffix(400))")
         let name = "/member/" + String(file.prefix { $0 != "-" })
         #expect(
-            server.messages.contains { $0.contains(name) && $0.contains("is damaged") }, "\(context): \(server.log.suffix(400))")
+            server.messages.contains { $0.contains(name) && $0.contains("is corrupt") }, "\(context): \(server.log.suffix(400))")
         #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl check")
         return true
     }

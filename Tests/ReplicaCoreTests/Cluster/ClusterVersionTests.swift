@@ -30,7 +30,7 @@ struct ClusterVersionTests {
         #expect(decide(["3.4.23", "3.4.23"], "3.5.0") == nil)
     }
 
-    @Test("A server that is older than the cluster refuses to run")
+    @Test("A server that is older than the cluster does not run")
     func serverOlderThanClusterIsRejected() {
         var configuration = ReplicaConfiguration(name: "a", peerURLs: [], clientURLs: [], member: .none, cluster: .none)
         configuration.serverVersion = "3.4.23"

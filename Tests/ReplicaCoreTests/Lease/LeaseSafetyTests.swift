@@ -16,7 +16,7 @@ struct LeaseSafetyTests {
         return lessor
     }
 
-    @Test func pendingRevokeBlocksRenewalUntilItIsRefused() {
+    @Test func pendingRevokeBlocksRenewalUntilItIsRejected() {
         var lessor = leader()
         #expect(lessor.beginRenewal(1, at: 0) == true)
         lessor.recordAppended(.revoke(leases: [1], isExpiry: false), at: 8)

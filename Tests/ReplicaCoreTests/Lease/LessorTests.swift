@@ -63,7 +63,7 @@ struct LessorTests {
         #expect(lessor.takeExpired(at: 10 * Self.second, maxCount: 10) == [1500])
     }
 
-    @Test func leaseThatRanOutWhileRenewalsWereRefusedGetsItsFullTimeAgain() {
+    @Test func leaseThatRanOutWhileRenewalsWereRejectedGetsItsFullTimeAgain() {
         var lessor = Lessor([(1, 10)])
         lessor.startLeading(at: 0, grace: 0)
         lessor.extendAll(from: 60 * Self.second)

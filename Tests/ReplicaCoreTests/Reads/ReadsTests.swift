@@ -65,7 +65,7 @@ struct ReadsTests {
         #expect(host.v2Reads.map(\.handle.isCancelled) == [true, false])
         replica.work.perform { replica.reads.failTimedOut(at: host.monotonic + replica.context.requestTimeout) }
         #expect(completed.value == ["quorum timedOut"])
-        replica.receive([.read(number: plain[0], ReadResult(.refused(.keyNotFound("/k")), index: 4))])
+        replica.receive([.read(number: plain[0], ReadResult(.rejected(.keyNotFound("/k")), index: 4))])
         #expect(replica.stop())
         #expect(completed.value == ["quorum timedOut", "plain stopped"])
     }

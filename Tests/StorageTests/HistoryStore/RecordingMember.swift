@@ -85,7 +85,7 @@ final class RecordingMember {
             self.durable = nil
             (fixture, writer) = try Self.open(directory, identity)
         case 64..<67 where faults.hasGaps:
-            // Either the flush is refused outright, or it fails after some of its rows.
+            // Either the flush is rejected outright, or it fails after some of its rows.
             writer.setLimits(HistoryWriter.Limits(flushBytes: random.pick([0, 1])))
             fixture.freeze()
             try fixture.finishWriting()

@@ -57,7 +57,7 @@ struct StoreViewTests {
     }
 
     @Test(arguments: seeds)
-    func archiveHasEveryStateThatABaseReachesAndRefusesTheOthers(seed: UInt64) throws {
+    func archiveHasEveryStateThatABaseReachesAndRejectsTheOthers(seed: UInt64) throws {
         let member = try makeMember(seed, .init(hasGaps: true, hasBases: true))
         let view = try StoreView(member.makeArchive())
         let anchored = RecordingMember.windows(of: member.recorded).filter { ([0] + member.bases).contains(where: $0.contains) }
@@ -69,7 +69,7 @@ struct StoreViewTests {
     }
 
     @Test(arguments: ["missing", "garbage", "bad page"], [false, true])
-    func historyTakesThePlaceOfADamagedStateDatabase(damage: String, hasBase: Bool) throws {
+    func historyTakesThePlaceOfACorruptStateDatabase(corruption: String, hasBase: Bool) throws {
         let member = try RecordingMember(HistoryModel(seed: 4, count: 160), seed: 4, .init(hasCrashes: false))
         let (model, path) = (member.model, member.directory.stateDatabase)
         try member.run(upTo: 60)
@@ -83,7 +83,7 @@ struct StoreViewTests {
         try member.run(upTo: 150)
         try member.stop()
         var bytes = try Files.read(path)
-        switch damage {
+        switch corruption {
         case "missing": try FileOperations.remove(path)
         case "garbage": try Files.write([UInt8](repeating: 7, count: 8192), to: path)
         default:

@@ -113,7 +113,7 @@ struct TornTailTests {
                 let (entries, _) = try open(wal)
                 #expect(entries == log.entries.filter { $0.index <= durable }, "garbage from \(position)")
             } catch let error as StorageError {
-                #expect(error.description.contains(path + "-wal is damaged at frame"), "\(error)")
+                #expect(error.description.contains(path + "-wal is corrupt at frame"), "\(error)")
             }
         }
     }
@@ -272,7 +272,7 @@ struct FlippedByteTests {
         for position in offsets {
             let bit = UInt8(1) << UInt8.random(in: 0..<8, using: &generator)
             let error = try openCorrupted { $0.wal[position] ^= bit }
-            let isNamed = error.map { $0.description.contains(path + "-wal is damaged at") } ?? false
+            let isNamed = error.map { $0.description.contains(path + "-wal is corrupt at") } ?? false
             // Even a flip in a header field that is otherwise unused is rejected.
             #expect(isNamed, "byte \(position), bit \(bit), seed \(seed): \(error?.description ?? "opened")")
         }

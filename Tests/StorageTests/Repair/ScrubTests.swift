@@ -62,7 +62,7 @@ struct ScrubTests {
     @Test func duplicateRowInTheStateDatabaseLeadsToHealing() {
         let directory = DataDirectory(path: "/data")
         let error = SQLiteError(extendedCode: 1555, message: "UNIQUE constraint failed", file: directory.stateDatabase)
-        #expect(StorageError(error).isDamage(toStateOf: directory))
+        #expect(StorageError(error).isCorruption(inStateOf: directory))
     }
 
     @Test func frozenStateIsSoundWhileWritesAndCheckpointsGoOn() throws {

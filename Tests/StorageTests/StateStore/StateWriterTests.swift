@@ -265,6 +265,6 @@ struct StateWriterTests {
         try store.write(nil, [Logs.entry(1)])
         #expect(
             try Shell.run(log, "SELECT * FROM entries")
-                == "1|1|keys|set|/key/1|value 1|1970-01-01T00:00:01.000000000Z|1.2.3.4:5\n")
+                == "1|1|v2|set|/key/1|value 1|1970-01-01T00:00:01.000000000Z|1.2.3.4:5\n")
     }
 }

@@ -21,7 +21,7 @@ struct BackupTests {
         file = directory.file("backup.db")
     }
 
-    private func backUp() throws -> BackupManifest {
+    private func backUp() throws -> CopyManifest {
         try PreparedCopy(.base, of: fixture.path, identity: Logs.identity, at: file).save()
     }
 

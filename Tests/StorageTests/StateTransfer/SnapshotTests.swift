@@ -32,7 +32,7 @@ private final class MemberDatabases {
         try fixture.flush()
     }
 
-    func snapshot(to path: String) throws -> BackupManifest {
+    func snapshot(to path: String) throws -> CopyManifest {
         try FileOperations.remove(path)
         return try PreparedCopy(
             .snapshot(log: directory.log), of: directory.stateDatabase, identity: Logs.identity, at: path
@@ -122,7 +122,7 @@ struct SnapshotTests {
 
     /// Heals a member that has written `entries` in `term`, committed those up to `commit`, voted, and lost its state database.
     private func heal(_ entries: ClosedRange<UInt64>, term: Term, commit: Index = 10, compacted: Index = 10) throws -> LogStore {
-        let directory = DataDirectory(path: temporary.file("damaged"))
+        let directory = DataDirectory(path: temporary.file("corrupt"))
         try FileOperations.makeDirectories(directory.transfer)
         try Logs.createSmall(directory.log)
         let log = try LogStore(directory.log)
@@ -146,7 +146,7 @@ struct SnapshotTests {
     @Test(arguments: [(1, 10), (2, 95)] as [(UInt64, UInt64)])
     func healingRejectsSnapshotThatContradictsOrPrecedesTheLog(term: UInt64, compacted: UInt64) throws {
         #expect(throws: StorageError.self) { try heal(1...120, term: Term(term), commit: 100, compacted: Index(compacted)) }
-        #expect(try LogStore(temporary.file("damaged/member/log.db")).tail.position.index == 120)
+        #expect(try LogStore(temporary.file("corrupt/member/log.db")).tail.position.index == 120)
     }
 
     @Test("A crash at any point of an installation leaves the old or the new state, and the next start finishes it")

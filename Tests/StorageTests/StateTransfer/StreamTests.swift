@@ -51,7 +51,7 @@ final class StreamTests {
         try PreparedCopy(.backup, of: fixture.path, frozen: frozen ?? freeze(), identity: Logs.identity, at: file).open()
     }
 
-    private func save() throws -> BackupManifest {
+    private func save() throws -> CopyManifest {
         try FileOperations.remove(file)
         try stream().write(to: file)
         return try BackupFile.verify(file)
@@ -218,20 +218,20 @@ final class StreamTests {
     }
 
     @Test(arguments: [nil, "UPDATE newest SET version = 9", "UPDATE newest SET sum = sum + 1", "UPDATE nodes SET modified = 1"])
-    func streamedFileIsWrittenOnlyIfItsKeysMatchTheStateHash(damage: String?) throws {
+    func streamedFileIsWrittenOnlyIfItsKeysMatchTheStateHash(corruption: String?) throws {
         let store = try MVCCFixture(directory.file("v3.db"))
         for bytes: UInt8 in [1, 200] {
             try store.apply(.operation(.put(PutRequest(key: [bytes], value: Array(repeating: 7, count: Int(bytes))))))
         }
         try store.fixture.flush()
-        let writer = damage?.contains("nodes") == true ? fixture.store : store.fixture.store
-        if let damage { try writer.connection.execute(damage) }
+        let writer = corruption?.contains("nodes") == true ? fixture.store : store.fixture.store
+        if let corruption { try writer.connection.execute(corruption) }
         let frozen = try #require(try writer.freeze(savingIn: directory.path))
         do {
             try PreparedCopy(.base, of: frozen.path, frozen: frozen, identity: Logs.identity, at: file).save()
-            #expect(try damage == nil && BackupFile.verify(file).keys == 2)
+            #expect(try corruption == nil && BackupFile.verify(file).keys == 2)
         } catch let error as StorageError {
-            #expect(damage != nil && error.isCorruption && !FileOperations.exists(file), "\(error)")
+            #expect(corruption != nil && error.isCorruption && !FileOperations.exists(file), "\(error)")
         }
     }
 

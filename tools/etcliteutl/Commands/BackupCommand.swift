@@ -80,7 +80,7 @@ struct BackupCommand: AsyncParsableCommand {
     }
 
     /// Makes the backup, and returns the entries of a directory's log that it omits.
-    private func make(_ file: String) async throws -> (BackupManifest, UncommittedTail?) {
+    private func make(_ file: String) async throws -> (CopyManifest, UncommittedTail?) {
         if let endpoint {
             let download = BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials)
             return (try await download.run(to: file, progress: common.progressReporter()), nil)
@@ -120,7 +120,7 @@ struct BackupJSON: Encodable {
     let lastEntryTime: String?
     let schema, nodes, keys, bytes: Int
 
-    init(_ manifest: BackupManifest, file: String, bytes: Int, omittedTail: UncommittedTail?) {
+    init(_ manifest: CopyManifest, file: String, bytes: Int, omittedTail: UncommittedTail?) {
         self.file = file
         uncommittedEntries = omittedTail?.count ?? 0
         memberID = manifest.member.description

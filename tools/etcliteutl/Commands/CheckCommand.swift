@@ -17,7 +17,7 @@ struct CheckCommand: ParsableCommand {
 
     func run() throws {
         let result = try Check.run(target.directory, progress: common.progressReporter())
-        let remedy = Check.Damage(result.findings, in: target.directory).map { Remedy($0, of: target.directory) }
+        let remedy = Check.Corruption(result.findings, in: target.directory).map { Remedy($0, of: target.directory) }
         if common.json {
             Output.print(json: CheckJSON(result, directory: target.directory, remedy: remedy))
         } else {

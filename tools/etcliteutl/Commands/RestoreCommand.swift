@@ -17,7 +17,7 @@ struct RestoreCommand: ParsableCommand {
             directory, both v2 and v3 keys are imported with their indexes, revisions, leases and TTLs. Users, roles, passwords \
             and the authentication switch are kept.
             With --archive, the state at any moment is rebuilt from a server's --archive-dir. The command first prints what \
-            clients will see. Without --to it restores the last archived entry, or fails if a gap or a damaged file prevents that.
+            clients will see. Without --to it restores the last archived entry, or fails if a gap or a corrupt file prevents that.
             Keys, indexes, terms and the v3 history continue from the source. The v2 event history is dropped, so v2 watchers of \
             the old cluster get error 401 (event index cleared). A bump makes v3 clients that have seen later revisions get \
             "compacted" and list again, instead of missing changes.

@@ -9,7 +9,7 @@ import enum GoCompat.JSONValue
 
 struct SalvageCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "salvage", abstract: "Save what is readable in a damaged data directory or backup, and list what is not.",
+        commandName: "salvage", abstract: "Save what is readable in a corrupt data directory or backup, and list what is not.",
         discussion: """
             The last resort, for when neither another member nor replay can rebuild tree.db. It reads every page with a valid \
             checksum, completes the keys from the history and the log, and creates the only member of a new cluster with the \
@@ -17,16 +17,16 @@ struct SalvageCommand: ParsableCommand {
             Exits with status 1 if anything was lost; the new directory is created all the same.
             """)
 
-    @Argument(help: ArgumentHelp("The damaged data directory or backup.", valueName: "source"))
+    @Argument(help: ArgumentHelp("The corrupt data directory or backup.", valueName: "source"))
     var source: String
 
     @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
-    @Option(help: "The member name. Defaults to that of the damaged member, or else \"default\".")
+    @Option(help: "The member name. Defaults to that of the corrupt member, or else \"default\".")
     var name: String?
 
-    @Option(help: "Comma-separated peer URLs. Defaults to those of the damaged member, or else http://localhost:2380.")
+    @Option(help: "Comma-separated peer URLs. Defaults to those of the corrupt member, or else http://localhost:2380.")
     var initialAdvertisePeerUrls: String?
 
     @Option(
@@ -60,7 +60,7 @@ struct SalvageCommand: ParsableCommand {
         }
         for problem in losses.problems { Output.print("lost: " + SafeText.escaped(problem.utf8)) }
         if !losses.isEmpty { Output.print("") }
-        let pages = salvaged.damagedPages
+        let pages = salvaged.corruptPages
         var rows = [
             ("salvaged", into),
             ("from", "\(report.file), " + (salvaged.stored.map { "at index \($0)" } ?? "at an unknown index")),
@@ -122,7 +122,7 @@ struct SalvageCommand: ParsableCommand {
             ("storedIndex", salvaged.stored.map { JSONValue($0.value) }), ("appliedIndex", JSONValue(salvaged.reached.value)),
             ("keysIndex", JSONValue(restored.keysIndex)), ("revision", JSONValue(revision(report))),
             ("nodes", JSONValue(restored.backup.nodes)), ("keys", JSONValue(restored.backup.keys)),
-            ("damagedPages", .array(salvaged.damagedPages.map { JSONValue($0) })), ("lossless", .bool(losses.isEmpty)),
+            ("corruptPages", .array(salvaged.corruptPages.map { JSONValue($0) })), ("lossless", .bool(losses.isEmpty)),
             ("verified", .bool(salvaged.isVerified)), ("canReplay", .bool(report.canReplay)), ("lostKeys", .array(keys)),
             ("lostRanges", .array(ranges)), ("problems", .array(losses.problems.map { JSONValue($0) })),
         ])

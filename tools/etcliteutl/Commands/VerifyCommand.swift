@@ -68,7 +68,7 @@ struct VerifyCommand: ParsableCommand {
         let remedy =
             result.timelines.isEmpty
             ? "use another copy of the backup, or make a new one with etcliteutl backup"
-            : "replace damaged and missing files from another copy of the archive or a member's history directory. To see what can "
+            : "replace corrupt and missing files from another copy of the archive or a member's history directory. To see what can "
                 + "still be restored, run: etcliteutl restore \(flags) --dry-run"
         Output.print("\(count(result.problems.count, "problem")) found; \(remedy)")
     }

@@ -2,17 +2,17 @@ import Presentation
 import Recovery
 import StorageFiles
 
-/// The next step for a damaged data directory.
+/// The next step for a corrupt data directory.
 struct Remedy {
     /// A sentence that leads to the commands.
     let text: String
     let commands: [String]
 
-    /// Runs `body`, and adds the next step to an error about a damaged database of the directory at `path`.
+    /// Runs `body`, and adds the next step to an error about a corrupt database of the directory at `path`.
     static func suggesting<Value>(for path: String, _ body: () throws -> Value) throws -> Value {
         do { return try body() } catch RecoveryError.rejected(let reason) {
             let directory = DataDirectory(path: path)
-            guard [directory.stateDatabase, directory.log].contains(where: { reason.hasPrefix($0 + " is damaged") }) else {
+            guard [directory.stateDatabase, directory.log].contains(where: { reason.hasPrefix($0 + " is corrupt") }) else {
                 throw RecoveryError.rejected(reason)
             }
             throw error(reason, in: path)
@@ -25,18 +25,18 @@ struct Remedy {
         return .rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
     }
 
-    init(_ damage: Check.Damage, of path: String) {
+    init(_ corruption: Check.Corruption, of path: String) {
         let path = DataDirectory(path: path).path
         let (directory, new) = (SafeText.shellQuoted(path), SafeText.shellQuoted(path + ".new"))
         let heal = "a member with healthy peers heals when it runs; otherwise stop it and"
-        switch damage {
+        switch corruption {
         case .diverged:
             text = "to take the majority's state, stop the member, move its own away, and start it with its usual flags:"
             let kept = SafeText.shellQuoted(path + ".diverged")
             commands = ["mkdir -m 700 \(kept) && mv \(directory)/member/tree.db* \(kept)", "etclite --data-dir \(directory)"]
         case .log:
             text =
-                "a member discards damaged entries that it has applied. If it does not start, replace it if the others have a "
+                "a member discards corrupt entries that it has applied. If it does not start, replace it if the others have a "
                 + "majority; otherwise save what is readable:"
             commands = ["etcliteutl salvage \(directory) --into \(new)"]
         case .state(canReplay: true):
@@ -46,8 +46,8 @@ struct Remedy {
             text = "\(heal) restore a backup, or save what is readable:"
             commands = ["etcliteutl salvage \(directory) --into \(new)"]
         case .history(let files):
-            text = "the keys are intact; set the damaged history aside, which leaves a gap in it:"
-            commands = files.map { "mv \(SafeText.shellQuoted($0)) \(SafeText.shellQuoted($0 + ".damaged"))" }
+            text = "the keys are intact; set the corrupt history aside, which leaves a gap in it:"
+            commands = files.map { "mv \(SafeText.shellQuoted($0)) \(SafeText.shellQuoted($0 + ".corrupt"))" }
         }
     }
 }

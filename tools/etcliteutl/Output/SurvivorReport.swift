@@ -56,7 +56,7 @@ struct SurvivorReport {
                 ?? "usable"
         ]
         if survivor.member?.isLearner == true { parts.append("a learner, which --force-new-cluster makes a voter") }
-        if case .history = survivor.damage { parts.append("some history files are damaged") }
+        if case .history = survivor.corruption { parts.append("some history files are corrupt") }
         if survivor.isRunning { parts.append("running, so its log may still grow") }
         return parts.joined(separator: "; ")
     }
@@ -82,9 +82,9 @@ struct SurvivorReport {
                         + "usual, without forcing a new cluster, and then replace the others.")
             ]
         }
-        let repairs = choice.damagedAhead.map { survivor in
-            let remedy = Remedy(survivor.damage ?? .state(canReplay: true), of: survivor.path)
-            let loss = choice.best == nil ? "is damaged" : "is damaged, but has later entries, which may have been acknowledged"
+        let repairs = choice.corruptAhead.map { survivor in
+            let remedy = Remedy(survivor.corruption ?? .state(canReplay: true), of: survivor.path)
+            let loss = choice.best == nil ? "is corrupt" : "is corrupt, but has later entries, which may have been acknowledged"
             return Step(
                 text: "\(survivor.path) \(loss). Repair it, and compare the result with the others:", commands: remedy.commands)
         }

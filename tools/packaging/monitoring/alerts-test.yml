@@ -111,12 +111,12 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
-      - {series: 'etclite_damaged_files_kept{job="bad"}', values: 1x60}
-      - {series: 'etclite_scrub_log_damaged{job="bad"}', values: 0x60}
-      - {series: 'etclite_damaged_files_kept{job="good"}', values: 0x60}
-      - {series: 'etclite_scrub_log_damaged{job="good"}', values: 0x60}
+      - {series: 'etclite_corrupt_files_kept{job="bad"}', values: 1x60}
+      - {series: 'etclite_scrub_log_corrupt{job="bad"}', values: 0x60}
+      - {series: 'etclite_corrupt_files_kept{job="good"}', values: 0x60}
+      - {series: 'etclite_scrub_log_corrupt{job="good"}', values: 0x60}
     promql_expr_test:
-      - expr: count by (job) (ALERTS{alertname="EtcliteDamageFound",alertstate="firing"})
+      - expr: count by (job) (ALERTS{alertname="EtcliteCorruptionFound",alertstate="firing"})
         eval_time: 50m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m

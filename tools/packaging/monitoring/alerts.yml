@@ -37,7 +37,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Writes time out or are refused. Look for "request stats" in the log.
+          summary: Writes time out or are rejected. Look for "request stats" in the log.
       - alert: EtcliteCallsFail
         expr: >-
           sum by (job, instance) (rate(grpc_server_handled_total{grpc_type="unary",grpc_code=~"Unavailable|Internal|DataLoss|ResourceExhausted"}[5m]))
@@ -82,12 +82,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A NOSPACE or CORRUPT alarm is raised. Run etclitectl alarm list.
-      - alert: EtcliteDamageFound
-        expr: etclite_damaged_files_kept + etclite_scrub_log_damaged > 0
+      - alert: EtcliteCorruptionFound
+        expr: etclite_corrupt_files_kept + etclite_scrub_log_corrupt > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The member has found damaged files. Check its disk, then remove member/damaged.
+          summary: The member has found corrupt files. Check its disk, then remove member/damaged.
       - alert: EtcliteWALPinned
         expr: max by (job, instance) (etclite_wal_pinned_bytes) > 256 * 1024 * 1024
         for: 15m

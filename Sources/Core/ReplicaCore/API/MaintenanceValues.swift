@@ -24,7 +24,7 @@ package enum PromotionResult: Sendable {
     /// The learner lags too far behind the leader's log.
     case notInSync
     /// Rejected, temporarily or permanently, with a message for the user.
-    case refused(String)
+    case rejected(String)
     case unavailable(Unavailable)
 }
 

@@ -20,7 +20,7 @@ package enum ReplicaLogEvent: Sendable {
     case stateSound
     case divergedEarlier(marker: String)
     case divergenceNotRecorded(String)
-    case changeRefused(String)
+    case changeRejected(String)
     /// v2 authentication was enabled.
     case v2AuthEnabled(guestHasFullAccess: Bool)
     case v2AuthDisabled

@@ -86,6 +86,6 @@ package enum MemberChangeResult: Sendable {
     /// The member has been removed.
     case removed
     /// Rejected, temporarily or permanently, with a message for the user.
-    case refused(String)
+    case rejected(String)
     case unavailable(Unavailable)
 }

@@ -42,7 +42,7 @@ package enum RequestToken: Hashable, Sendable {
 /// The result of a change of users or roles.
 package enum ChangeResult<Outcome: Sendable, Rejection: Error>: Sendable {
     case done(Outcome)
-    case refused(Rejection)
+    case rejected(Rejection)
     /// The caller had lost the permission by the time the entry was applied.
     case denied
     case unavailable(Unavailable)

@@ -3,7 +3,7 @@ import V2Store
 package enum ProposalResult: Sendable {
     case applied(Event)
     /// Rejected by the store, with the v2 index at that time.
-    case refused(V2StoreError, index: UInt64)
+    case rejected(V2StoreError, index: UInt64)
     /// The caller had lost the permission by the time the entry was applied.
     case denied
     case unavailable(Unavailable)
@@ -14,7 +14,7 @@ package enum CachedRead: Sendable {
     case file(TreeNode)
     /// A complete response body, as passed to `cacheListing`.
     case listing(any EncodedBytes)
-    case refused(V2StoreError)
+    case rejected(V2StoreError)
 }
 
 package struct ReadResult: Sendable {
@@ -24,7 +24,7 @@ package struct ReadResult: Sendable {
         case listed(ListingFile)
         /// A listing from the cache, for a connection loop.
         case encoded(any EncodedBytes)
-        case refused(V2StoreError)
+        case rejected(V2StoreError)
         case unavailable(Unavailable)
     }
 

@@ -3,7 +3,7 @@ import MVCC
 /// The result of a v3 request, with the store's revision at that time for the response header.
 package enum MVCCResult<Value: Sendable>: Sendable {
     case done(Value, revision: Int64)
-    case refused(MVCCError, revision: Int64)
+    case rejected(MVCCError, revision: Int64)
     /// The caller had lost the permission by the time the entry was applied.
     case denied
     case unavailable(Unavailable)
@@ -11,7 +11,7 @@ package enum MVCCResult<Value: Sendable>: Sendable {
     package init(_ result: Result<Value, MVCCError>, revision: Int64) {
         switch result {
         case .success(let value): self = .done(value, revision: revision)
-        case .failure(let error): self = .refused(error, revision: revision)
+        case .failure(let error): self = .rejected(error, revision: revision)
         }
     }
 
@@ -19,7 +19,7 @@ package enum MVCCResult<Value: Sendable>: Sendable {
     package func compactMap<Other>(_ transform: (Value) -> Other?) -> MVCCResult<Other>? {
         switch self {
         case .done(let value, let revision): transform(value).map { .done($0, revision: revision) }
-        case .refused(let error, let revision): .refused(error, revision: revision)
+        case .rejected(let error, let revision): .rejected(error, revision: revision)
         case .denied: .denied
         case .unavailable(let reason): .unavailable(reason)
         }

@@ -29,7 +29,7 @@ package final class Accounts: ReplicaComponent {
         } outcome: { outcome in
             switch outcome {
             case .v2Auth(let outcome): .done(outcome)
-            case .v2AuthRejected(let error): .refused(error)
+            case .v2AuthRejected(let error): .rejected(error)
             default: nil
             }
         }
@@ -41,7 +41,7 @@ package final class Accounts: ReplicaComponent {
         } outcome: { outcome in
             switch outcome {
             case .v3Auth(.success(let outcome)): .done(outcome)
-            case .v3Auth(.failure(let error)): .refused(error)
+            case .v3Auth(.failure(let error)): .rejected(error)
             default: nil
             }
         }

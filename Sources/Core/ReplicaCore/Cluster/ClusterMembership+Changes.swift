@@ -56,11 +56,11 @@ extension MemberChangeResult {
         case .idExists: self = .idExists
         case .peerURLExists: self = .urlExists
         case .unknownID: self = .unknown
-        case .tooManyLearners: self = .refused("membership: too many learner members in cluster")
+        case .tooManyLearners: self = .rejected("membership: too many learner members in cluster")
         case .lastVoter:
-            self = .refused(
+            self = .rejected(
                 "etcdserver: re-configuration failed due to not enough started members; the last one cannot be removed")
-        case .notNow: self = .refused("etcdserver: another membership change is in progress; try again")
+        case .notNow: self = .rejected("etcdserver: another membership change is in progress; try again")
         }
     }
 }

@@ -50,7 +50,7 @@ package final class MemberChanges: ReplicaComponent {
                 case .done: completion(.done)
                 case .unknown, .removed: completion(.unknown)
                 case .idExists, .urlExists: completion(.notALearner)
-                case .refused(let reason): completion(.refused(reason))
+                case .rejected(let reason): completion(.rejected(reason))
                 case .unavailable(let reason): completion(.unavailable(reason))
                 }
             }
@@ -102,8 +102,8 @@ package final class MemberChanges: ReplicaComponent {
     private static let checkIntervalNanoseconds: Int64 = 100_000_000
 
     private func reject(_ reason: String, _ completion: @escaping (MemberChangeResult) -> Void) {
-        logEvent(.changeRefused(reason))
-        work.add(.other { completion(.refused(reason)) })
+        logEvent(.changeRejected(reason))
+        work.add(.other { completion(.rejected(reason)) })
     }
 
     // MARK: Proposing

@@ -1,7 +1,7 @@
 import Raft
 import Replication
 
-/// Acts on doubts about this member's state. After any sign of damage it checks its files, and feeds no backup or archive
+/// Acts on doubts about this member's state. After any sign of corruption it checks its files, and feeds no backup or archive
 /// meanwhile. While `StateComparison` finds that its state differs from that of the others, it serves no data either.
 package final class Quarantine: ReplicaComponent {
     let context: ReplicaContext

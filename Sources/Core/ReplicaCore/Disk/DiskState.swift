@@ -19,7 +19,7 @@ final class DiskState {
     private(set) var stage = Stage.running
     /// Whether the state differs from that of other members (`StateComparison`). A quarantined member serves no data.
     var isQuarantined: Bool
-    /// Whether a sign of damage awaits the check of the state database. A suspect member feeds no backup and no archive.
+    /// Whether a sign of corruption awaits the check of the state database. A suspect member feeds no backup and no archive.
     var isSuspect = false
     private var stalls: [WrittenFile: WriteStall] = [:]
     /// The stall that was last logged.

@@ -22,7 +22,7 @@ package enum LoopMessage: Sendable {
     case leaseKeys(LeaseKeyQuery, [[UInt8]]?)
     case watch(WatchToken, TreePath, HistoryLookup, index: UInt64)
     /// The history lookup of a v2 watch was rejected because too many are queued.
-    case watchRefused(WatchToken, TreePath)
+    case watchRejected(WatchToken, TreePath)
     /// The time up to which one slice of nodes expires.
     case expirySlice(Int64)
     case stateDurable(Index, isIdle: Bool = false)

@@ -97,7 +97,7 @@ package protocol StateQueue: AnyObject {
     func read(_ request: V2Read) -> any Cancellable
     /// Result: `v3Read`, unless it is cancelled. Returns nil if it is too small to be worth cancelling.
     func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)?
-    /// Result: `watch` or `watchRefused`. In both cases the path is watched until `unwatch`.
+    /// Result: `watch` or `watchRejected`. In both cases the path is watched until `unwatch`.
     func watch(_ lookup: V2WatchLookup) -> any Cancellable
     /// Reports that no client waits for this v3 read any more.
     func withdrawRead(_ number: UInt64)

@@ -172,7 +172,7 @@ struct ProposalTracker {
             let result: ProposalResult =
                 switch outcome {
                 case .event(let event): .applied(event)
-                case .rejected(let error, let index): .refused(error, index: index)
+                case .rejected(let error, let index): .rejected(error, index: index)
                 case .denied: .denied
                 case .mvcc(.failure(.noSpace), _, _): .unavailable(.quotaExceeded)
                 case .nothing, .expired, .membership, .membershipRejected, .v2Auth, .v2AuthRejected, .v3Auth, .mvcc:
@@ -183,7 +183,7 @@ struct ProposalTracker {
             let result: MVCCResult<MVCCOutcome> =
                 switch outcome {
                 case .mvcc(.success(let outcome), _, let revision): .done(outcome, revision: revision)
-                case .mvcc(.failure(let error), _, let revision): .refused(error, revision: revision)
+                case .mvcc(.failure(let error), _, let revision): .rejected(error, revision: revision)
                 case .denied: .denied
                 default: .unavailable(.stopped)
                 }

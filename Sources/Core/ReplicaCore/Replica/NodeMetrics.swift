@@ -63,7 +63,7 @@ final class NodeMetrics {
     func count(_ result: ReadResult) {
         switch result.outcome {
         case .found, .listed, .encoded: store.gets.success += 1
-        case .refused: store.gets.fail += 1
+        case .rejected: store.gets.fail += 1
         case .unavailable: break
         }
     }

@@ -208,7 +208,7 @@ package final class Replica: ReplicaComponent {
         case .changes(let query, let events, let next, let rest): v3Watches.handleHistory(query, events, next: next, rest: rest)
         case .leaseKeys(let query, let keys): leases.handleKeys(of: query, keys)
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
-        case .watchRefused(let token, let path): v2Watches.handleRejectedLookup(token, path)
+        case .watchRejected(let token, let path): v2Watches.handleRejectedLookup(token, path)
         case .expirySlice(let time): expiry.proposeSlice(upTo: time)
         case .stateDurable(let index, let isIdle):
             raft.step(.stateBytes(files.stateBytes))

@@ -10,7 +10,7 @@ package final class Snapshots: ReplicaComponent {
     weak var quarantine: Quarantine?
 
     /// Starts the reason for rejecting a snapshot that fails its verification. The sender acts on it.
-    private static let damagePrefix = "damaged snapshot: "
+    private static let corruptionPrefix = "corrupt snapshot: "
     private static let minorityRejection = "the receiver keeps a state that differs from the majority's; see its log"
 
     init(_ context: ReplicaContext, _ copies: StateCopies, _ pipeline: CommitPipeline) {
@@ -48,8 +48,8 @@ package final class Snapshots: ReplicaComponent {
 
     private func finishSending(_ snapshot: OutgoingSnapshot, to member: MemberID, _ outcome: SnapshotOutcome) {
         snapshot.source.close()
-        if case .rejected(let reason) = outcome, reason.hasPrefix(Self.damagePrefix) {
-            quarantine?.suspect(because: "member \(member) has rejected its snapshot as damaged")
+        if case .rejected(let reason) = outcome, reason.hasPrefix(Self.corruptionPrefix) {
+            quarantine?.suspect(because: "member \(member) has rejected its snapshot as corrupt")
         }
         let now = timers.monotonic
         guard !disk.isStopping, transfers.recordSendOutcome(member, snapshot.position, outcome, at: now) else { return }
@@ -122,7 +122,7 @@ package final class Snapshots: ReplicaComponent {
         case .success: return "the snapshot does not match its header"
         case .failure(let failure):
             logEvent(.snapshotFailed("from \(member): \(failure.reason)"))
-            return (failure.isCorruption ? Self.damagePrefix : "") + failure.reason
+            return (failure.isCorruption ? Self.corruptionPrefix : "") + failure.reason
         }
     }
 

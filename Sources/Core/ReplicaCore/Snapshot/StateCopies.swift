@@ -9,7 +9,7 @@ package final class StateCopies: ReplicaComponent {
     private var scheduler = BackupScheduler()
 
     static var suspectFailure: Unavailable {
-        .failed("this member is checking its state after a sign of damage; back up another member, or try again later")
+        .failed("this member is checking its state after a sign of corruption; back up another member, or try again later")
     }
 
     init(_ context: ReplicaContext) { self.context = context }

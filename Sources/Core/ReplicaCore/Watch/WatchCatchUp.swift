@@ -47,7 +47,7 @@ final class WatchCatchUp: ReplicaComponent {
     /// In this lane a group keeps its turn for a whole revision, so that only one group's pieces are held.
     private static let largeRevisionLane = 6
     /// The watchers that have events in a large revision wait in this lane while the clients' memory is exhausted. A sink never
-    /// refuses a revision that it holds, so only this pause limits the copies that wait for slow clients.
+    /// rejects a revision that it holds, so only this pause limits the copies that wait for slow clients.
     private static let memoryLane = 7
     private static let maxGroupSize = 1024
     /// More would mostly find that the first ones have filled the stream again.

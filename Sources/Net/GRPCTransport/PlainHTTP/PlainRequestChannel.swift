@@ -173,12 +173,12 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
     }
 
     func localAddress0() throws -> SocketAddress { throw ChannelError.operationUnsupported }
-    func register0(promise: EventLoopPromise<Void>?) { refuse(promise) }
-    func bind0(to: SocketAddress, promise: EventLoopPromise<Void>?) { refuse(promise) }
-    func connect0(to: SocketAddress, promise: EventLoopPromise<Void>?) { refuse(promise) }
-    func triggerUserOutboundEvent0(_ event: Any, promise: EventLoopPromise<Void>?) { refuse(promise) }
+    func register0(promise: EventLoopPromise<Void>?) { reject(promise) }
+    func bind0(to: SocketAddress, promise: EventLoopPromise<Void>?) { reject(promise) }
+    func connect0(to: SocketAddress, promise: EventLoopPromise<Void>?) { reject(promise) }
+    func triggerUserOutboundEvent0(_ event: Any, promise: EventLoopPromise<Void>?) { reject(promise) }
     func channelRead0(_ data: NIOAny) {}
     func errorCaught0(error: any Error) { abort(.internalError) }
 
-    private func refuse(_ promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
+    private func reject(_ promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
 }

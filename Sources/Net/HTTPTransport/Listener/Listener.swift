@@ -26,12 +26,12 @@ package final class Listener {
     /// Requests passed to the responder since the start.
     package internal(set) var requestsTotal: UInt64 = 0
     /// Connections closed immediately because of the connection limit.
-    package private(set) var refusedConnectionsTotal: UInt64 = 0
+    package private(set) var rejectedConnectionsTotal: UInt64 = 0
     /// Connections closed by the memory budget, across all listeners that share it.
     package var evictedConnectionsTotal: UInt64 { budget.evictedTotal }
     /// Bytes buffered for clients: partial requests and unread responses.
     package var bufferedBytes: Int { budget.bufferedBytes }
-    /// Called when a connection is refused because of the limit, at most once every ten minutes.
+    /// Called when a connection is rejected because of the limit, at most once every ten minutes.
     package var onConnectionLimitReached: (() -> Void)?
     /// Called when a TLS connection is rejected, at most once per second. `others` counts the rejections suppressed since the
     /// last call.
@@ -112,7 +112,7 @@ package final class Listener {
     /// Sets up the pipeline of a new connection, starting with TLS negotiation if the port uses TLS.
     func adopt(_ channel: any Channel, _ security: PortSecurity) throws {
         guard !isDraining, admitConnection(channel) else {
-            recordRefusedConnection()
+            recordRejectedConnection()
             throw ChannelError.operationUnsupported
         }
         if group != nil { try channel.pipeline.syncOperations.addHandler(InputObserver(self)) }
@@ -323,8 +323,8 @@ package final class Listener {
         return connectionCount < limits.maxConnections
     }
 
-    private func recordRefusedConnection() {
-        refusedConnectionsTotal &+= 1
+    private func recordRejectedConnection() {
+        rejectedConnectionsTotal &+= 1
         if isDraining { return }
         if let lastLimitReportSecond, second - lastLimitReportSecond < Self.limitReportIntervalSeconds { return }
         lastLimitReportSecond = second

@@ -212,7 +212,7 @@ package final class V3Authorizer {
             switch result {
             // A member that has applied this index knows the token.
             case .done: completion(.success("\(secret).\(backend.appliedIndex)"))
-            case .refused(let error): completion(.failure(V3Error(error)))
+            case .rejected(let error): completion(.failure(V3Error(error)))
             case .denied: completion(.failure(.permissionDenied))
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }

@@ -13,7 +13,7 @@ struct LoopMetrics: Sendable {
     var slowRequests: UInt64 = 0
     var slowReads: UInt64 = 0
     var connections: UInt64 = 0
-    var refusedConnections: UInt64 = 0
+    var rejectedConnections: UInt64 = 0
     var evictedConnections: UInt64 = 0
     var handshakes: UInt64 = 0
     var rejectedHandshakes: UInt64 = 0
@@ -29,7 +29,7 @@ struct LoopMetrics: Sendable {
         checks.merge(other.checks) { $0.adding($1) }
         let counters: [WritableKeyPath<LoopMetrics, UInt64>] = [
             \.healthSuccesses, \.healthFailures, \.slowRequests, \.slowReads, \.connections,
-            \.refusedConnections, \.evictedConnections, \.handshakes, \.rejectedHandshakes, \.bufferedBytes, \.receivedBytes,
+            \.rejectedConnections, \.evictedConnections, \.handshakes, \.rejectedHandshakes, \.bufferedBytes, \.receivedBytes,
             \.sentBytes,
         ]
         for counter in counters { self[keyPath: counter] &+= other[keyPath: counter] }

@@ -77,8 +77,8 @@ final class PrometheusHandler {
         }
         if let listener {
             (own.connections, own.handshakes) = (UInt64(listener.connectionCount), UInt64(listener.handshakesInProgress))
-            (own.refusedConnections, own.evictedConnections) = (
-                listener.refusedConnectionsTotal, listener.evictedConnectionsTotal
+            (own.rejectedConnections, own.evictedConnections) = (
+                listener.rejectedConnectionsTotal, listener.evictedConnectionsTotal
             )
             (own.rejectedHandshakes, own.bufferedBytes) = (
                 listener.rejectedHandshakesTotal, UInt64(clamping: listener.budget.ownUsedBytes)
@@ -149,7 +149,7 @@ final class PrometheusHandler {
             help: "Number of proposals that are waiting for their result.")
         page.writeMetric(
             "etcd_server_proposals_failed_total", .counter, counters.proposalsFailed,
-            help: "Number of proposals that were refused, dropped, cancelled or timed out.")
+            help: "Number of proposals that were rejected, dropped, cancelled or timed out.")
         // A ReadIndex request can fail only by timing out without a quorum, so both metrics have the same value.
         page.writeMetric(
             "etcd_server_slow_read_indexes_total", .counter, counters.readsFailed,
@@ -262,8 +262,8 @@ final class PrometheusHandler {
             "etclite_client_connections_max", .gauge, UInt64(listener.limits.maxConnections),
             help: "Maximum number of concurrent client connections.")
         page.writeMetric(
-            "etclite_client_connections_refused_total", .counter, totals.refusedConnections,
-            help: "Number of client connections refused at the connection limit.")
+            "etclite_client_connections_rejected_total", .counter, totals.rejectedConnections,
+            help: "Number of client connections rejected at the connection limit.")
         page.writeMetric(
             "etclite_client_connections_evicted_total", .counter, totals.evictedConnections,
             help: "Number of connections closed to stay within the memory budget.")

@@ -167,7 +167,7 @@ final class InspectEndpoint {
             switch result {
             case .done: report()
             case .denied: Self.reject(exchange, .denied)
-            case .refused: Self.reject(exchange, .init(.invalid, "the members' states differ; run: etclitectl alarm list"))
+            case .rejected: Self.reject(exchange, .init(.invalid, "the members' states differ; run: etclitectl alarm list"))
             case .unavailable(let reason):
                 Self.reject(exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
             }

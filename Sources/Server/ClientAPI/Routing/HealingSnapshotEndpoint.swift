@@ -15,7 +15,7 @@ package final class HealingSnapshotEndpoint {
     /// Present if only the leader should respond with a snapshot.
     package static let leaderField = "Etclite-Leader-Only"
     /// Present if the last snapshot from this member has failed its verification. The member then checks itself, and sends none.
-    package static let damageField = "Etclite-Snapshot-Damaged"
+    package static let corruptionField = "Etclite-Snapshot-Corrupt"
     /// The status while another member is being served.
     package static let busy = HTTPStatus.conflict
     package static let notLeader = HTTPStatus.misdirectedRequest
@@ -33,8 +33,8 @@ package final class HealingSnapshotEndpoint {
         guard let caller = field(Self.callerField), callers.contains(caller) else {
             return reject(exchange, .forbidden, "the caller is not a member of this cluster")
         }
-        guard field(Self.damageField) == nil else {
-            replica.suspect(because: "a healing member has rejected its snapshot as damaged")
+        guard field(Self.corruptionField) == nil else {
+            replica.suspect(because: "a healing member has rejected its snapshot as corrupt")
             return reject(exchange, .serviceUnavailable, "it checks its state")
         }
         guard !replica.isQuarantined else { return reject(exchange, .serviceUnavailable, "CORRUPT alarm") }

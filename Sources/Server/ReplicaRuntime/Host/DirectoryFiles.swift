@@ -19,7 +19,7 @@ final class DirectoryFiles: ReplicaFiles {
     /// Nil until the replica starts.
     var threads: ReplicaThreads?
     var isStopping = false
-    /// Called with the reason when a copy of the state database has proved to be damaged.
+    /// Called with the reason when a copy of the state database has proved to be corrupt.
     var onSuspicion: (String) -> Void = { _ in }
     private let loop: any EventLoop
     private let identity: Identity
@@ -27,7 +27,7 @@ final class DirectoryFiles: ReplicaFiles {
     private let logEvent: @Sendable (ReplicaLogEvent) -> Void
     private let fail: @Sendable (StorageError) -> Never
     /// The manifests of received snapshots by path, until they are installed or removed.
-    private var verified: [String: BackupManifest] = [:]
+    private var verified: [String: CopyManifest] = [:]
 
     init(
         _ directory: DataDirectory, _ identity: Identity, _ configuration: ReplicaConfiguration, fileLock: StateFileLock,
@@ -82,12 +82,12 @@ final class DirectoryFiles: ReplicaFiles {
 
     private func prepare(
         _ purpose: PreparedCopy.Purpose, number: Int, on pool: BackgroundPool,
-        completion: @escaping (Result<(CopySource, BackupManifest), CopyFailure>) -> Void
+        completion: @escaping (Result<(CopySource, CopyManifest), CopyFailure>) -> Void
     ) -> CancellationToken {
         let (database, path) = (directory.stateDatabase, "\(directory.transfer)/outgoing-\(number)")
         let freezer = StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker)
         let cancellation = CancellationToken()
-        pool.run(on: loop) { [archiveWorker, identity, fileLock] () throws(StorageError) -> (CopySource, BackupManifest) in
+        pool.run(on: loop) { [archiveWorker, identity, fileLock] () throws(StorageError) -> (CopySource, CopyManifest) in
             let frozen = freezer.freeze(cancellation)
             if frozen == nil { archiveWorker?.makeRoomForCopy() }
             let copy = try WritePacer.run { () throws(StorageError) in
@@ -103,10 +103,10 @@ final class DirectoryFiles: ReplicaFiles {
         return cancellation
     }
 
-    /// The one response to corruption that is met while the state is copied. A damaged copy does not tell whether its original is.
+    /// The one response to corruption met while the state is copied. A corrupt copy does not tell whether its original is.
     func handle(_ error: StorageError) {
         guard case .corrupted(let file, _, _) = error, !isStopping else { return }
-        if error.isDamage(toStateOf: directory) || file.hasPrefix(directory.log) { fail(error) }
+        if error.isCorruption(inStateOf: directory) || file.hasPrefix(directory.log) { fail(error) }
         onSuspicion(error.description)
     }
 
@@ -139,7 +139,7 @@ final class DirectoryFiles: ReplicaFiles {
 
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
         let (cluster, configuration) = (identity.cluster, configuration)
-        BackgroundPool.member.run(on: loop) { () throws(StorageError) -> BackupManifest in
+        BackgroundPool.member.run(on: loop) { () throws(StorageError) -> CopyManifest in
             try SnapshotFile.verify(path, cluster: cluster) { configuration.rejectionReason(ofClusterVersion: $0) }
         } completion: { [self] result in
             if case .success(let manifest) = result { verified[path] = manifest }
@@ -180,7 +180,7 @@ final class DirectoryFiles: ReplicaFiles {
 }
 
 extension SnapshotCopy {
-    fileprivate init(_ path: String, _ manifest: BackupManifest) {
+    fileprivate init(_ path: String, _ manifest: CopyManifest) {
         self.init(path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash)
     }
 }

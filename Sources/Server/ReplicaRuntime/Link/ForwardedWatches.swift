@@ -203,7 +203,7 @@ private final class ForwardedStream: MVCCWatchSink {
 
     func endHolding(watch: Int64, sendingAt revision: Int64?) {
         call { $0.endHolding(watch: watch, sendingAt: revision) }
-        // The connection loop never refuses a large revision, so only this keeps the next one from a client that does not read.
+        // The connection loop never rejects a large revision, so only this keeps the next one from a client that does not read.
         if revision != nil { pause() }
     }
 

@@ -225,7 +225,7 @@ extension CachedRead {
         switch self {
         case .file(let node): .found(.file(node))
         case .listing(let body): .encoded(body)
-        case .refused(let error): .refused(error)
+        case .rejected(let error): .rejected(error)
         }
     }
 }

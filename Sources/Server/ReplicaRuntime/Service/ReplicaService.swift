@@ -123,7 +123,7 @@ package final class ReplicaService: @unchecked Sendable {
         files.makeSnapshot(number: 0, completion: completion)
     }
 
-    /// Makes the member check its state, because a copy of it has proved to be damaged. Called on the loop.
+    /// Makes the member check its state, because a copy of it has proved to be corrupt. Called on the loop.
     package func suspect(because reason: String) { onLoop.quarantine.suspect(because: reason) }
 
     package var status: ReplicaStatus { onLoop.statistics.status }

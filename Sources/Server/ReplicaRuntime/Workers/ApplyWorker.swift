@@ -44,7 +44,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is cancelled.
         case awaitFlush(CancellationToken, @Sendable (HistoryPosition?) -> Void)
         /// Replaces the state database with the staged snapshot. The log has already been reset to the snapshot.
-        case install(BackupManifest, done: @Sendable () -> Void)
+        case install(CopyManifest, done: @Sendable () -> Void)
         case stop
     }
 
@@ -265,7 +265,7 @@ final class ApplyWorker: @unchecked Sendable {
             let bytes = result.bytes
             if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
         case .failure(let error):
-            messages.append(.read(number: listing.number, ReadResult(.refused(error), index: stateMachine.tree.index)))
+            messages.append(.read(number: listing.number, ReadResult(.rejected(error), index: stateMachine.tree.index)))
         case nil:
             if tooLarge.count >= ApplyWorker.maxTooLargeEntries { tooLarge = [:] }
             tooLarge[ListingKey(path: listing.path, isRecursive: listing.isRecursive)] =
@@ -337,7 +337,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     /// Reopens the state from the snapshot. Buffered changes are discarded with the old state, because the snapshot includes
     /// them.
-    private func install(_ manifest: BackupManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
+    private func install(_ manifest: CopyManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
         try reader.endRead()
         reader.close()
         v3Reads.suspend()

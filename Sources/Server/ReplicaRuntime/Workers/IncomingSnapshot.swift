@@ -11,5 +11,5 @@ import StateTransfer
 struct IncomingSnapshot: Sendable {
     /// The received file.
     let path: String
-    let manifest: BackupManifest
+    let manifest: CopyManifest
 }

@@ -15,8 +15,8 @@ package final class Scrubber: Sendable {
         package var bytes: UInt64 = 0
         /// The end of the last complete pass, in seconds since 1970 UTC; 0 before the first.
         package var lastPassTime: UInt64 = 0
-        /// Whether the last pass has found a damaged log entry.
-        package var isLogDamaged = false
+        /// Whether the last pass has found a corrupt log entry.
+        package var isLogCorrupt = false
     }
 
     private struct Request: Sendable {
@@ -25,7 +25,7 @@ package final class Scrubber: Sendable {
 
     private let directory: String
     private let interval: Int64
-    private let onLogDamage: @Sendable (StorageError) -> Void
+    private let onLogCorruption: @Sendable (StorageError) -> Void
     private let counters = Mutex(Metrics())
     private let inbox = Inbox<Request>()
     private let isStopping = Atomic(false)
@@ -43,9 +43,10 @@ package final class Scrubber: Sendable {
 
     /// - Parameters:
     ///   - interval: The minimum pause between passes, in nanoseconds; 0 leaves only the requested checks.
-    ///   - onLogDamage: Called once for as long as the damage lasts. It does not stop the member, which may never need the entry.
-    package init(_ directory: DataDirectory, interval: Int64, onLogDamage: @escaping @Sendable (StorageError) -> Void) {
-        (self.directory, self.interval, self.onLogDamage) = (directory.path, min(interval, .max / 4), onLogDamage)
+    ///   - onLogCorruption: Called once for as long as the corruption lasts. It does not stop the member, which may never need
+    ///     the entry.
+    package init(_ directory: DataDirectory, interval: Int64, onLogCorruption: @escaping @Sendable (StorageError) -> Void) {
+        (self.directory, self.interval, self.onLogCorruption) = (directory.path, min(interval, .max / 4), onLogCorruption)
     }
 
     package var metrics: Metrics { counters.withLock { $0 } }
@@ -154,13 +155,13 @@ package final class Scrubber: Sendable {
                     return WallClock.monotonic - start < 10_000_000
                 }
                 if isComplete {
-                    counters.withLock { $0.isLogDamaged = false }
+                    counters.withLock { $0.isLogCorrupt = false }
                     return true
                 }
             } catch {
                 guard error.isCorruption else { return false }
-                if !metrics.isLogDamaged { onLogDamage(error) }
-                counters.withLock { $0.isLogDamaged = true }
+                if !metrics.isLogCorrupt { onLogCorruption(error) }
+                counters.withLock { $0.isLogCorrupt = true }
                 return true
             }
             Self.sleep(afterWorkSince: start)

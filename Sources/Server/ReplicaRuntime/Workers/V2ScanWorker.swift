@@ -83,7 +83,7 @@ final class V2ScanWorker: @unchecked Sendable {
     }
 
     func submit(_ scan: WatchScan) {
-        submit(from: [], scan.cancellation, ifWithdrawn: .watchRefused(scan.token, scan.path)) { self.serve(scan) }
+        submit(from: [], scan.cancellation, ifWithdrawn: .watchRejected(scan.token, scan.path)) { self.serve(scan) }
     }
 
     /// A cancelled scan leaves the queue at once, so the open requests bound its length.
@@ -127,7 +127,7 @@ final class V2ScanWorker: @unchecked Sendable {
             try scanHistory(scan)
         } catch {
             report(error)
-            mailbox.post([.watchRefused(scan.token, scan.path)])
+            mailbox.post([.watchRejected(scan.token, scan.path)])
         }
     }
 
@@ -171,12 +171,12 @@ final class V2ScanWorker: @unchecked Sendable {
         let tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: state.hash), index: state.keysIndex)
         let directory: TreeNode?
         switch try tree.find(listing.path) {
-        case .failure(let error): return ReadResult(.refused(error), index: state.keysIndex)
+        case .failure(let error): return ReadResult(.rejected(error), index: state.keysIndex)
         case .success(let node?) where !node.isDirectory: return ReadResult(.found(.file(node)), index: state.keysIndex)
         case .success(let node): directory = node
         }
         guard var encoder = listing.encoder as? any ListingEncoding<ByteBuffer> else {
-            return ReadResult(.refused(.notAFile(listing.path)), index: state.keysIndex)
+            return ReadResult(.rejected(.notAFile(listing.path)), index: state.keysIndex)
         }
         guard let output = BodyFile(in: transfer) else {
             return unavailable([ENOSPC, EDQUOT].contains(errno) ? .diskFull : .overloaded)
@@ -210,8 +210,8 @@ final class V2ScanWorker: @unchecked Sendable {
         let reader = try open()
         defer { reader.close() }
         while true {
-            // The apply thread would only submit a cancelled scan again. The refusal makes the loop unwatch the path.
-            if scan.cancellation.isCancelled { return mailbox.post([.watchRefused(scan.token, scan.path)]) }
+            // The apply thread would only submit a cancelled scan again. The rejection makes the loop unwatch the path.
+            if scan.cancellation.isCancelled { return mailbox.post([.watchRejected(scan.token, scan.path)]) }
             try reader.beginRead()
             let state = try reader.runningState()
             let oldest = try reader.oldestEvent() ?? state.keysIndex + 1

@@ -9,7 +9,6 @@ import Raft
 import Recovery
 import ReplicaCore
 import StorageFiles
-import V3API
 
 /// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then creates this
 /// member's databases. Runs on the main thread.
@@ -72,7 +71,7 @@ struct ImportElection {
                 let remedy =
                     source == nil
                     ? "Start the import on the remaining members. If that does not decide it, stop all members, compare their keys "
-                        + "in etcd, and import without the damaged one"
+                        + "in etcd, and import without the corrupt one"
                     : "The latter was imported. If its data is right, replace this member; otherwise, \(files.wayBack)"
                 try poll.pause(
                     "the data of \(Self.name(one, vote.log.peers)) and \(Self.name(other, vote.log.peers)) differs, and no "

@@ -25,7 +25,7 @@ struct DataDirectorySurvey {
         let files = names.contains("member") ? try Self.names(in: directory + "/member", hostEnvironment) : []
         holdsProxy = names.contains("proxy")
         if holdsProxy {
-            // When etcd falls back to a proxy it leaves a member directory without a log, and then refuses to restart. Tolerate
+            // When etcd falls back to a proxy it leaves a member directory without a log, and then does not restart. Tolerate
             // that.
             guard !files.contains("log.db"), !files.contains("wal") else {
                 throw .fatal("invalid datadir. Both member and proxy directories exist.")

@@ -1,5 +1,4 @@
 import GoCompat
-import V3API
 
 /// The `ETCD_*` variables: each flag's name in upper case, with `_` for `-`.
 struct EnvironmentVariables {

@@ -16,7 +16,7 @@ struct Healer {
     let onBegin: () throws -> Void
 
     private let log = Logger(label: "healing")
-    private var marker: DamageMarker { DamageMarker(in: directory) }
+    private var marker: CorruptionMarker { CorruptionMarker(in: directory) }
 
     /// How long to wait for a peer, for example after a power failure of the whole cluster.
     private static let maxWait = Duration.seconds(Failpoint.limit("ETCLITE_HEAL_SECONDS", otherwise: 30))
@@ -25,13 +25,13 @@ struct Healer {
     func healing<Service>(_ open: () throws(StorageError) -> Service) throws -> Service {
         // The log of a diverged member could lead to the same state again, so `open` must not rebuild it.
         if marker.exists || marker.isDiverged && !FileOperations.exists(directory.stateDatabase) {
-            try heal(marker.reason ?? "\(directory.stateDatabase) is \(marker.exists ? "damaged" : "missing")")
+            try heal(marker.reason ?? "\(directory.stateDatabase) is \(marker.exists ? "corrupt" : "missing")")
             return try open()
         }
         do {
             return try open()
         } catch {
-            guard error.isDamage(toStateOf: directory), configuration.healsAutomatically else { throw error }
+            guard error.isCorruption(inStateOf: directory), configuration.healsAutomatically else { throw error }
             try heal(error.description)
             return try open()
         }
@@ -55,9 +55,9 @@ struct Healer {
         try marker.create(reason: reason)
         log.warning("healing this member: \(reason)")
         try onBegin()
-        let isDamaged = try repair.confirmDamage(isCancelled: client.isCancelled)
+        let isCorrupt = try repair.confirmCorruption(isCancelled: client.isCancelled)
         if client.isCancelled() { throw CancellationError() }
-        guard isDamaged else {
+        guard isCorrupt else {
             let advice =
                 "check the disk and the memory. To have it replaced anyway, stop this member and move member/tree.db* away"
             log.warning("\(directory.stateDatabase) matches its state hash when it is read again, so it is kept; \(advice)")

@@ -7,21 +7,22 @@ import Synchronization
 
 /// Sends a running member through start-up again, where `Healer` repairs it, by re-executing the program in the same process.
 ///
-/// For the files this is the same as `kill -9`, so no thread has to stop cleanly on a damaged database, and no supervisor is needed.
+/// For the files this is the same as `kill -9`, so no thread has to stop cleanly on a corrupt database, and no supervisor is
+/// needed.
 final class HealingRestart: Sendable {
     private let configuration: ServerConfiguration
     private let arguments: [String]
     private let environment: [String: String]
     private let start = WallClock.monotonic
     private let isStopping = Atomic<Bool>(false)
-    /// Several threads may find the same damage. The first one ends the process.
+    /// Several threads may find the same corruption. The first one ends the process.
     private let lock = Mutex(())
 
     private static let countVariable = "ETCLITE_RESTARTS"
     private static let nameVariable = "ETCLITE_PROCESS_NAME"
     /// A disk that keeps corrupting pages, or a bug that always recurs, needs an operator.
     private static let maxRestarts = 3
-    /// The count starts again after this long without damage.
+    /// The count starts again after this long without corruption.
     private static let quietNanoseconds: Int64 = 3_600_000_000_000
 
     init(_ configuration: ServerConfiguration, arguments: [String], environment: [String: String]) {
@@ -48,10 +49,10 @@ final class HealingRestart: Sendable {
                 let obstacle = restart(because: error.description)
                 Logger(label: "healing").error("this member does not repair its log now: \(obstacle)")
             }
-            guard error.isDamage(toStateOf: directory) else { ServerLifecycle.die(NextStep.describe(error, in: directory)) }
+            guard error.isCorruption(inStateOf: directory) else { ServerLifecycle.die(NextStep.describe(error, in: directory)) }
             let obstacle: String
             do throws(StorageError) {
-                try DamageMarker(in: directory).create(reason: error.description)
+                try CorruptionMarker(in: directory).create(reason: error.description)
                 Failpoint.hit("heal.marked")
                 obstacle = restart(because: error.description)
             } catch {

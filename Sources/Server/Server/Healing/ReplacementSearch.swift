@@ -46,11 +46,11 @@ struct ReplacementSearch {
         while let (url, isLeaderOnly) = requests.popFirst() {
             do {
                 return try fetch(from: url, isLeaderOnly: isLeaderOnly)
-            } catch let refusal as SnapshotDownload.Refusal {
-                failures[url] = refusal.description
-                if refusal.isNotLeader, isLeaderOnly { requests.append((url, false)) }
-                if refusal.isBusy { waitingSince = .now }
-                if refusal.isFinal { peers.removeAll { $0 == url } }
+            } catch let rejection as SnapshotDownload.Rejection {
+                failures[url] = rejection.description
+                if rejection.isNotLeader, isLeaderOnly { requests.append((url, false)) }
+                if rejection.isBusy { waitingSince = .now }
+                if rejection.isFinal { peers.removeAll { $0 == url } }
             } catch {
                 if error is CancellationError { throw error }
                 failures[url] = "\(error)"
@@ -64,14 +64,14 @@ struct ReplacementSearch {
         let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
         try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
         pauseMilliseconds = min(2 * pauseMilliseconds, 8000)
-        let manifest: BackupManifest
+        let manifest: CopyManifest
         do throws(StorageError) {
             manifest = try SnapshotFile.verify(
                 path, cluster: identity.cluster, cancellation: CancellationToken(when: client.isCancelled)
             ) { replica.rejectionReason(ofClusterVersion: $0) }
         } catch {
             if client.isCancelled() { throw CancellationError() }
-            if error.isCorruption { try? client.wait { try await download.reportDamage(as: identity) } }
+            if error.isCorruption { try? client.wait { try await download.reportCorruption(as: identity) } }
             throw error
         }
         let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.applied.index)"

@@ -7,7 +7,7 @@ import Synchronization
 /// One request to a peer's `HealingSnapshotEndpoint`.
 final class SnapshotDownload: Sendable {
     /// A response without a snapshot.
-    struct Refusal: Error, CustomStringConvertible {
+    struct Rejection: Error, CustomStringConvertible {
         let status: Int
         let reason: String
 
@@ -45,9 +45,9 @@ final class SnapshotDownload: Sendable {
     }
 
     /// Tells the peer that its snapshot has failed the verification.
-    func reportDamage(as identity: Identity) async throws {
+    func reportCorruption(as identity: Identity) async throws {
         var request = try makeRequest(identity)
-        request.headers.append(HealingSnapshotEndpoint.damageField, "true")
+        request.headers.append(HealingSnapshotEndpoint.corruptionField, "true")
         try await watchingPeer { [request] in try await self.client.http.withResponse(to: request) { _, _ in } }
     }
 
@@ -67,7 +67,7 @@ final class SnapshotDownload: Sendable {
             guard head.status == 200, let size = head.headers["Content-Length"].flatMap({ Int($0) }) else {
                 var chunks = body.makeAsyncIterator()
                 let reason = (try? await chunks.next()) ?? []
-                throw Refusal(status: head.status, reason: String(decoding: reason.prefix(300), as: UTF8.self))
+                throw Rejection(status: head.status, reason: String(decoding: reason.prefix(300), as: UTF8.self))
             }
             let directory = FileOperations.directoryOf(path)
             if let free = FileOperations.freeBytes(directory), size > free - SpaceBudget.headroomBytes {

@@ -23,7 +23,7 @@ struct NextStep {
             run: "etcliteutl salvage \(quoted(directory.path)) --into \(quoted(directory.path + ".salvaged"))")
     }
 
-    /// For damage that the member has not tried to heal. `check` recommends salvage only if replay cannot avoid the loss.
+    /// For corruption that the member has not tried to heal. `check` recommends salvage only if replay cannot avoid the loss.
     static func findRemedy(_ directory: DataDirectory) -> NextStep {
         NextStep("For the remedy", run: "etcliteutl check \(quoted(directory.path))")
     }

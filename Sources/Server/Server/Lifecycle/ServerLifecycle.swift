@@ -101,7 +101,7 @@ final class ServerLifecycle: @unchecked Sendable {
                     return try becomeProxy(handlers, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
                 }
             }
-            // Only a new member is refused, to catch a wrong flag. For an existing one, the archiver reports the failure.
+            // Only a new member is rejected, to catch a wrong flag. For an existing one, the archiver reports the failure.
             if !directory.isInitialised, imported == nil, let archive = configuration.history.archiveDirectory,
                 !archive.hasPrefix(configuration.dataDirectory + "/")
             {
@@ -448,7 +448,7 @@ final class ServerLifecycle: @unchecked Sendable {
         }
         api.loopTurns = loopTurns
         api.scrubber = scrubber
-        api.hasDamagedFiles = { [path = DamageMarker(in: directory).keptPath] in FileOperations.exists(path) }
+        api.hasCorruptFiles = { [path = CorruptionMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
         if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer) }
         if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }

@@ -11,13 +11,13 @@ enum ComparisonLog {
         case .diverged(let difference):
             log.error("\(describe(difference, "the majority")); \(consequence(marker: marker))")
         case .outvoted(let difference):
-            log.error("\(describe(difference, "the majority")); it refuses clients while both sides check their files")
+            log.error("\(describe(difference, "the majority")); it rejects clients while both sides check their files")
         case .disputed(let difference):
             let advice =
                 "Start the missing members; if there are none, stop all members, compare them with etcliteutl, "
                 + "and start the correct one with --force-new-cluster"
             log.error(
-                "\(describe(difference, "a peer")), and neither has a majority; it raises CORRUPT and refuses clients. \(advice)")
+                "\(describe(difference, "a peer")), and neither has a majority; it raises CORRUPT and rejects clients. \(advice)")
         case .resolved: log.notice("the state of this member is no longer disputed; it serves clients again")
         case .peerStatus(let member, .serving): log.notice("member \(member) no longer raises CORRUPT")
         case .peerStatus(let member, .disputed):
@@ -30,7 +30,7 @@ enum ComparisonLog {
     }
 
     static func consequence(marker: String) -> String {
-        "it raises CORRUPT and refuses clients as long as \(marker) exists. "
+        "it raises CORRUPT and rejects clients as long as \(marker) exists. "
             + "Its state matches its own hash, so it is kept. To take the majority's instead, stop this member, "
             + "move member/tree.db* out of its data directory, and start it again"
     }

@@ -80,7 +80,7 @@ final class ReplicaLog: Sendable {
             server.error("this member has diverged from the majority; \(ComparisonLog.consequence(marker: marker))")
         case .divergenceNotRecorded(let reason):
             server.error("\(reason); after a restart this member would serve until it is compared again, so do not restart it")
-        case .changeRefused(let reason): server.warning("rejecting the member change: \(reason)")
+        case .changeRejected(let reason): server.warning("rejecting the member change: \(reason)")
         case .forcedNewCluster(let member, let cluster, let commit, let isChanged):
             identity.withLock { $0 = (member, cluster) }
             if isChanged { server.notice("forcing restart of member \(member) in cluster \(cluster) at commit index \(commit)") }
@@ -164,16 +164,16 @@ final class ReplicaLog: Sendable {
             let advice = "the WAL grows until that ends, and may fill the disk. End the reader if it is idle"
             storage.warning(
                 "\(file)-wal has grown to \(bytes >> 20) MiB because \(holder) keeps a read transaction open; \(advice)")
-        case .diskFull: storage.error("no space left on the device: writes are refused until space is freed")
+        case .diskFull: storage.error("no space left on the device: writes are rejected until space is freed")
         case .fileLocked(let file, let holders):
             let holder = holders.isEmpty ? "another program" : holders.joined(separator: ", ")
-            storage.error("\(holder) has a write transaction open on \(file); end it: writes are refused until then")
+            storage.error("\(holder) has a write transaction open on \(file); end it: writes are rejected until then")
         case .filesRemoved(let directory):
             let advice =
                 "If only a -wal or -shm file is gone, its contents are saved: end any sqlite3 session and restart the server. "
                 + "Otherwise put the file back, or read the keys from this process before it ends"
             storage.error(
-                "\(directory), or a file in it, was removed while the server runs, or replaced: writes are refused. \(advice)")
+                "\(directory), or a file in it, was removed while the server runs, or replaced: writes are rejected. \(advice)")
         case .diskWritable: storage.notice("disk space is available again: writes are accepted")
         }
     }

@@ -241,7 +241,7 @@ final class AuthService {
         authorizer.backend.changeV3Auth(command, client: caller.client) { [context] result in
             switch result {
             case .done: completion(.success(ByteBuffer(header: context.header)))
-            case .refused(let error): completion(.failure(V3Error(error)))
+            case .rejected(let error): completion(.failure(V3Error(error)))
             case .denied: completion(.failure(.permissionDenied))
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }

@@ -68,7 +68,7 @@ final class ClusterService {
             case .unknown: completion(.failure(.memberNotFound))
             case .notALearner: completion(.failure(.notALearner))
             case .notInSync: completion(.failure(.learnerNotReady))
-            case .refused(let text): completion(.failure(V3Error(rejection: text)))
+            case .rejected(let text): completion(.failure(V3Error(rejection: text)))
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }
         }
@@ -86,7 +86,7 @@ final class ClusterService {
         case .idExists: .failure(.memberExists)
         case .urlExists: .failure(.peerURLExists)
         case .unknown, .removed: .failure(.memberNotFound)
-        case .refused(let text): .failure(V3Error(rejection: text))
+        case .rejected(let text): .failure(V3Error(rejection: text))
         case .unavailable(let reason): .failure(V3Error(reason))
         }
     }

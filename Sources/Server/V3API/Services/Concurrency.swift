@@ -27,7 +27,7 @@ final class Concurrency {
             switch result {
             case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
             case .done: body(.failure(.malformed))
-            case .refused(let error, _): body(.failure(V3Error(error).withoutCode))
+            case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
             case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
             case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
             }
@@ -72,7 +72,7 @@ final class Concurrency {
             switch result {
             case .done(.operation(.txn(let succeeded, let results)), let revision): body(.success((succeeded, results, revision)))
             case .done: body(.failure(.malformed))
-            case .refused(let error, _): body(.failure(V3Error(error).withoutCode))
+            case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
             case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
             case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
             }

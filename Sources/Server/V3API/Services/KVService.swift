@@ -190,7 +190,7 @@ extension MVCCResult {
     package func get() throws(V3Error) -> (Value, revision: Int64) {
         switch self {
         case .done(let value, let revision): return (value, revision)
-        case .refused(let error, _): throw V3Error(error)
+        case .rejected(let error, _): throw V3Error(error)
         case .denied: throw .permissionDenied
         case .unavailable(let reason): throw V3Error(reason)
         }

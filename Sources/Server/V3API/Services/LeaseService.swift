@@ -143,8 +143,8 @@ extension ServiceContext {
             switch result {
             case .done(_, let revision): completion(.done(chosen, revision: revision))
             // The random ID is already in use; pick another.
-            case .refused(.leaseExists, _) where id == 0: grant(0, seconds: seconds, caller, completion)
-            case .refused(let error, let revision): completion(.refused(error, revision: revision))
+            case .rejected(.leaseExists, _) where id == 0: grant(0, seconds: seconds, caller, completion)
+            case .rejected(let error, let revision): completion(.rejected(error, revision: revision))
             case .denied: completion(.denied)
             case .unavailable(let reason): completion(.unavailable(reason))
             }

@@ -70,7 +70,7 @@ extension ServiceContext {
         grant(0, seconds: LockService.leaseSeconds, caller) { result in
             switch result {
             case .done(let lease, _): body(.success(lease))
-            case .refused(let error, _): body(.failure(V3Error(error).withoutCode))
+            case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
             case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
             case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
             }

@@ -80,9 +80,9 @@ void etclite_page_checksum_set(unsigned char *page, int bytes, unsigned int numb
 int etclite_page_checksum_is_present(struct sqlite3 *db);
 
 /* The 1-based number of the last page that failed its checksum on this thread; 0 if none has. */
-unsigned int etclite_page_checksum_damaged_page(void);
+unsigned int etclite_page_checksum_corrupt_page(void);
 /* Resets that number to 0. */
-void etclite_page_checksum_forget_damaged_page(void);
+void etclite_page_checksum_forget_corrupt_page(void);
 
 /* --- A second VFS, "etclite-overlay" (overlay.c).
  *

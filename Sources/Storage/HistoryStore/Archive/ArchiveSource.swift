@@ -69,7 +69,7 @@ package final class ArchiveSource: @unchecked Sendable {
         if let remote { remote.names } else { try FileOperations.list(directory) }
     }
 
-    /// Throws if no further file of the timeline can be read, so that the files are not taken for damaged.
+    /// Throws if no further file of the timeline can be read, so that the files are not taken for corrupt.
     func requireWorking(for prefix: Timeline?) throws(StorageError) {
         guard !cancellation.isCancelled else { throw .failed("reading the archive was cancelled") }
         if let errors = failedFetches[prefix], errors.count >= Self.maxFailedFetches { throw errors[0] }

@@ -85,7 +85,7 @@ struct ArchiveProgress: Equatable {
 
     // MARK: Storing
 
-    /// - Parameter key: Identifies the member and the destination. Progress under another key, or a damaged file, counts as none.
+    /// - Parameter key: Identifies the member and the destination. Progress under another key, or a corrupt file, counts as none.
     init(path: String, key: String) {
         let words = String(decoding: FileOperations.readSmallFile(path) ?? [], as: UTF8.self).split(
             whereSeparator: \.isWhitespace)

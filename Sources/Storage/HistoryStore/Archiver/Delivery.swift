@@ -55,7 +55,7 @@ struct Delivery: Sendable {
     /// - Parameters:
     ///   - expected: An index that the timeline's directory must have received already.
     ///   - peerFiles: The newest file of each other member.
-    /// - Throws: `corrupted` only if the local file is damaged.
+    /// - Throws: `corrupted` only if the local file is corrupt.
     func copy(
         into archive: String, expecting expected: UInt64?, tail: Tail?, peerFiles: [HistoryFile],
         _ cancellation: CancellationToken

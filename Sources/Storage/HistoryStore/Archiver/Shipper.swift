@@ -121,7 +121,7 @@ final class Shipper {
         }
     }
 
-    /// Collects finished deliveries. Returns the local files that proved to be damaged or missing.
+    /// Collects finished deliveries. Returns the local files that proved to be corrupt or missing.
     func collect(at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
         if !isStored { store() }
         var unusable: [(item: HistoryItem, error: StorageError)] = []

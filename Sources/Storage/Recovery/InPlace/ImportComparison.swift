@@ -2,7 +2,7 @@ import EtcdFormats
 
 /// Decides whether a member's data is fit to enter the election of an import, from etcd's alarms and the other members' hashes.
 ///
-/// etcd's database has no checksums, so only another member can show that it is damaged. See docs/architecture/import.md.
+/// etcd's database has no checksums, so only another member can show that it is corrupt. See docs/architecture/import.md.
 package struct ImportComparison {
     package enum Verdict: Equatable {
         /// The member may enter the election, or adopt its result.

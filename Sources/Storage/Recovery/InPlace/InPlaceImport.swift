@@ -99,7 +99,7 @@ package final class InPlaceImport {
         }
     }
 
-    /// Converts etcd's data as if this member were the source. Only a conversion finds everything that can refuse one.
+    /// Converts etcd's data as if this member were the source. Only a conversion finds everything that can reject one.
     private func convert(_ etcd: EtcdImport, in member: String) throws(StorageError) -> ImportVote.Contents {
         for name in FileOperations.names(in: member) where name.hasPrefix(Self.backupName) {
             try FileOperations.remove(member + "/" + name)
@@ -153,7 +153,7 @@ package final class InPlaceImport {
         let text = FileOperations.readSystemFile(directory.importRecord) ?? ""
         guard let record = try? CheckedJSON.decode(Record.self, from: text.utf8) else {
             throw .rejected(
-                "\(directory.importRecord) is unreadable or damaged; check its owner. It may be removed if this member has served "
+                "\(directory.importRecord) is unreadable or corrupt; check its owner. It may be removed if this member has served "
                     + "clients since the import; otherwise replace the member")
         }
         self.record = record

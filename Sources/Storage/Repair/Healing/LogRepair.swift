@@ -5,7 +5,7 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Compacts a log whose applied entries are damaged, by copying the rest to a new file. SQLite cannot delete a row that it cannot
+/// Compacts a log whose applied entries are corrupt, by copying the rest to a new file. SQLite cannot delete a row that it cannot
 /// read.
 ///
 /// The term, the vote and all entries that the state database lacks are kept, and must be intact. The old file is complete until one
@@ -15,9 +15,9 @@ package struct LogRepair {
 
     package init(_ directory: DataDirectory) { self.directory = directory }
 
-    /// Asks the next start for a repair, if `error` comes from damage to the log. Returns whether it did.
+    /// Asks the next start for a repair, if `error` comes from corruption of the log. Returns whether it did.
     package func request(after error: StorageError) -> Bool {
-        isConfirmedDamage(error) && (try? MarkerFile.logDamaged.create(in: directory)) != nil
+        isConfirmedCorruption(error) && (try? MarkerFile.logCorrupt.create(in: directory)) != nil
     }
 
     /// Runs `open`, which opens the stores, and repairs the log if that is requested or necessary. The caller holds the
@@ -28,25 +28,25 @@ package struct LogRepair {
         func repair() -> Bool {
             do {
                 let index = try rewrite(historyEvents: historyEvents)
-                warn("\(directory.log) was damaged; rewrote it without the applied entries up to index \(index). Check the disk")
+                warn("\(directory.log) was corrupt; rewrote it without the applied entries up to index \(index). Check the disk")
                 return true
             } catch {
                 warn("cannot repair the log: \(error)")
                 return false
             }
         }
-        if MarkerFile.logDamaged.exists(in: directory) {
+        if MarkerFile.logCorrupt.exists(in: directory) {
             _ = repair()
-            try MarkerFile.logDamaged.remove(in: directory)
+            try MarkerFile.logCorrupt.remove(in: directory)
         }
         do { return try open() } catch {
-            guard isConfirmedDamage(error), repair() else { throw error }
+            guard isConfirmedCorruption(error), repair() else { throw error }
             return try open()
         }
     }
 
     /// A violated invariant is reported as corruption too, but a new file would only hide it.
-    private func isConfirmedDamage(_ error: StorageError) -> Bool {
+    private func isConfirmedCorruption(_ error: StorageError) -> Bool {
         guard case .corrupted(directory.log, _, _) = error, let log = try? readLog() else { return false }
         defer { log.connection.close() }
         do throws(StorageError) {
@@ -66,9 +66,9 @@ package struct LogRepair {
         let log = try readLog()
         defer { log.connection.close() }
         try LogEndMarker.require(LogFiles.readEndMarker(of: directory.log), isReachedBy: log)
-        guard try log.pendingInstallation() == nil, !DamageMarker(in: directory).isDiverged,
+        guard try log.pendingInstallation() == nil, !CorruptionMarker(in: directory).isDiverged,
             FileOperations.size(directory.stateDatabase) ?? 0 > 0
-        else { throw .rejected("\(directory.stateDatabase) cannot take the place of the damaged entries") }
+        else { throw .rejected("\(directory.stateDatabase) cannot take the place of the corrupt entries") }
         let applied = try durableState(historyEvents: historyEvents)
         // The check includes the last applied entry, whose checksum becomes the start of the chain.
         var tail = try log.link(at: applied.index > log.compactionPoint.position.index ? applied.index.previous : applied.index)

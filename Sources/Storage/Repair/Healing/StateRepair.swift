@@ -18,11 +18,11 @@ package final class StateRepair {
         /// The file at `replacementPath`, whose last entry the log has too. The log stays as it is.
         case stateWithinLog
         /// The snapshot at `replacementPath`, after which the log starts again.
-        case stateBeyondLog(BackupManifest)
+        case stateBeyondLog(CopyManifest)
     }
 
     private let directory: DataDirectory
-    private let marker: DamageMarker
+    private let marker: CorruptionMarker
     private let log: LogStore
     /// Whether the member may have applied entries to wrong rows, and so recorded wrong outcomes.
     private var isHistoryInDoubt = false
@@ -30,7 +30,7 @@ package final class StateRepair {
     /// Opens the log, and throws unless it is intact. The caller holds the directory's lock.
     package init(_ directory: DataDirectory) throws(StorageError) {
         self.directory = directory
-        marker = DamageMarker(in: directory)
+        marker = CorruptionMarker(in: directory)
         log = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore(directory.log) }
         try log.startMarkingEnd()
         // A state that is ahead of the log shows that the log has lost entries, and may be their only copy.
@@ -49,7 +49,7 @@ package final class StateRepair {
     /// one, and this may be the last good copy.
     ///
     /// - Returns: False if the state is sound. A cancelled check returns true.
-    package func confirmDamage(isCancelled: @escaping () -> Bool) throws(StorageError) -> Bool {
+    package func confirmCorruption(isCancelled: @escaping () -> Bool) throws(StorageError) -> Bool {
         guard FileOperations.exists(directory.stateDatabase), !marker.hasFiles, try log.pendingInstallation() == nil else {
             return true
         }
@@ -76,7 +76,7 @@ package final class StateRepair {
     }
 
     /// Checks that the verified snapshot at `replacementPath` fits the log.
-    package func accept(_ manifest: BackupManifest) throws(StorageError) -> Replacement {
+    package func accept(_ manifest: CopyManifest) throws(StorageError) -> Replacement {
         let index = manifest.applied.index
         guard index >= log.compactionPoint.position.index else {
             throw .rejected("its state ends at entry \(index), before the start of this member's log")
@@ -117,7 +117,7 @@ package final class StateRepair {
         return .stateWithinLog
     }
 
-    /// Sets the damaged files aside and puts the replacement in their place. The process must end after an error.
+    /// Sets the corrupt files aside and puts the replacement in their place. The process must end after an error.
     ///
     /// The marker keeps the member from starting until the last step, and all steps can be repeated with another replacement.
     package func install(_ replacement: Replacement, reason: String) throws(StorageError) {
@@ -143,7 +143,7 @@ package final class StateRepair {
 
 extension StorageError {
     /// Whether this is corruption in the state database of `directory`, or in its WAL.
-    package func isDamage(toStateOf directory: DataDirectory) -> Bool {
+    package func isCorruption(inStateOf directory: DataDirectory) -> Bool {
         guard case .corrupted(let file, _, _) = self else { return false }
         return file == directory.stateDatabase || file == directory.stateDatabase + "-wal"
     }

@@ -12,7 +12,7 @@ final class PageFile {
 
     private(set) var pageCount: UInt32
     /// The pages that were needed and could not be read.
-    private(set) var damaged: Set<UInt32> = []
+    private(set) var corrupt: Set<UInt32> = []
     private let database: Int32
     private let wal: Int32
     private let walOffsets: [UInt32: Int]
@@ -56,7 +56,7 @@ final class PageFile {
                 return page
             }
         }
-        damaged.insert(number)
+        corrupt.insert(number)
         return nil
     }
 

@@ -1,7 +1,7 @@
 import SQLite
 import StorageFiles
 
-/// The readable rows of a damaged state database, copied into a scratch database with the same tables.
+/// The readable rows of a corrupt state database, copied into a scratch database with the same tables.
 final class ReadableTables {
     /// A place where rows may be missing, between two readable rows. Nil stands for an end of the table.
     struct Gap {
@@ -13,7 +13,7 @@ final class ReadableTables {
     let connection: Connection
     /// The row of the table `backup`, if the file is a backup.
     private(set) var manifest: [StoredValue]?
-    private(set) var damagedPages: [UInt32] = []
+    private(set) var corruptPages: [UInt32] = []
     /// Whether any table has a readable row.
     private(set) var hasRows = false
     private var gapsByTable: [String: [Gap]] = [:]
@@ -37,7 +37,7 @@ final class ReadableTables {
             }
             try copy(table, root, walker) { progress?("reading pages", UInt64(walker.pagesRead), UInt64(file.pageCount)) }
         }
-        damagedPages = file.damaged.sorted()
+        corruptPages = file.corrupt.sorted()
     }
 
     func gaps(in table: String) -> [Gap] { gapsByTable[table] ?? [] }

@@ -5,7 +5,7 @@ import SQLite
 import StateStore
 import StorageFiles
 
-/// The leases, users, roles and members of a damaged state database, as far as they are known.
+/// The leases, users, roles and members of a corrupt state database, as far as they are known.
 struct SalvagedMetadata {
     var ttlClockOffset: Int64 = 0
     private(set) var access = V2AuthStore()

@@ -11,15 +11,15 @@ import StateTransfer
 import StorageFiles
 import V2Store
 
-/// Saves what is readable in a damaged state database as a backup, and determines what is lost. See docs/recovery.md.
+/// Saves what is readable in a corrupt state database as a backup, and determines what is lost. See docs/recovery.md.
 ///
 /// The steps are: copy the rows of all valid pages; repeat the recorded outcomes of the history, which do not depend on lost
 /// keys; compare the result with the recorded state hash; and only if it matches, apply the rest of the committed log.
 package final class StateSalvage {
     package struct Report: Sendable {
         package var losses = SalvageLosses()
-        package var damagedPages: [UInt32] = []
-        /// The applied index of the damaged file; nil if it is unreadable.
+        package var corruptPages: [UInt32] = []
+        /// The applied index of the corrupt file; nil if it is unreadable.
         package var stored: Index?
         /// The last entry whose changes the result contains.
         package var reached: Index = 0
@@ -60,7 +60,7 @@ package final class StateSalvage {
         (mark, isMarkExact) = (StateMark(stored ?? StateMetadata()), stored != nil)
         metadata.ttlClockOffset = stored?.ttlClockOffset ?? 0
         if stored == nil { try estimateMark() }
-        (report.damagedPages, report.stored) = (tables.damagedPages, isMarkExact ? Index(mark.index) : nil)
+        (report.corruptPages, report.stored) = (tables.corruptPages, isMarkExact ? Index(mark.index) : nil)
     }
 
     /// Replaces an unreadable `state` row with the manifest of a backup, or with the newest readable change.
@@ -123,7 +123,7 @@ package final class StateSalvage {
         guard isMarkExact else {
             return ["the table state is unreadable, so the keys cannot be compared with the state hash"]
         }
-        let isMixed = tables.damagedPages.isEmpty || WALFile.hasCheckpointedDroppedFrames(file)
+        let isMixed = tables.corruptPages.isEmpty || WALFile.hasCheckpointedDroppedFrames(file)
         guard isMixed || report.losses.ranges.isEmpty && report.losses.keys.allSatisfy({ $0.reason == .outdated }) else {
             return []
         }
@@ -214,7 +214,7 @@ package final class StateSalvage {
 
     // MARK: The log
 
-    /// Visits the log's entries after `index`. A damaged entry ends the visit; `markOmittedEntries` reports the rest.
+    /// Visits the log's entries after `index`. A corrupt entry ends the visit; `markOmittedEntries` reports the rest.
     private func visitLog(after index: Index, _ body: (LogEntry) throws(StorageError) -> Void) throws(StorageError) {
         guard let log, let start = try? log.link(at: max(index, log.compactionPoint.position.index)) else { return }
         var failure: StorageError?

@@ -61,14 +61,14 @@ extension FullVerification {
         switch EntryKind(rawValue: payload.kind) {
         case .empty: return nil
         case .keys:
-            guard let command = CommandCodec.decode(payload) else { return "a keys entry in an unknown format" }
+            guard let command = CommandCodec.decode(payload) else { return "a v2 entry in an unknown format" }
             return command.path.isClean ? nil : "its path is not clean: \(command.path.text)"
         case .membership:
             return MembershipCodec.decode(payload) == nil ? "a membership entry in an unknown format" : nil
-        case .v2Auth: return V2AuthCodec.decode(payload) == nil ? "an access entry in an unknown format" : nil
-        case .mvcc: return MVCCCodec.decode(payload) == nil ? "a revisions entry in an unknown format" : nil
+        case .v2Auth: return V2AuthCodec.decode(payload) == nil ? "a v2Auth entry in an unknown format" : nil
+        case .mvcc: return MVCCCodec.decode(payload) == nil ? "a v3 entry in an unknown format" : nil
         case .clock: return ClockCodec.decode(payload) == nil ? "a clock entry in an unknown format" : nil
-        case .v3Auth: return V3AuthCodec.decode(payload) == nil ? "a rangeAccess entry in an unknown format" : nil
+        case .v3Auth: return V3AuthCodec.decode(payload) == nil ? "a v3Auth entry in an unknown format" : nil
         case nil: return "unknown entry kind \(payload.kind)"
         }
     }

@@ -73,10 +73,11 @@ package final class FullVerification {
                 "this member's state differs from the majority's, so it serves no clients"
             )
         }
-        let damage = DamageMarker(in: directory)
-        if damage.exists {
+        let corruption = CorruptionMarker(in: directory)
+        if corruption.exists {
             report(
-                damage.path, "the directory", "the server must heal before it serves: \(damage.reason ?? "tree.db is damaged")")
+                corruption.path, "the directory",
+                "the server must heal before it serves: \(corruption.reason ?? "tree.db is corrupt")")
         }
         let canOpenLog = inspectWALs()
         let endMarker = directory.logEndMarker

@@ -74,14 +74,14 @@ package final class CleanPages {
             return []
         }
         let kind = number == 1 ? .root : try entry(of: number).kind
-        guard (kind == .free) == isFree(number) else { throw damage(number, "the freelist and the pointer map disagree") }
+        guard (kind == .free) == isFree(number) else { throw corruption(number, "the freelist and the pointer map disagree") }
         if kind == .free, !freelistTrunks.contains(number) { return [0..<usableBytes] }
         try verify(page, number)
         switch kind {
         case .free:
             // Checked before, but the page may have been reused since if the file was thawed.
             let end = 8 + 4 * page.number(at: 4, bytes: 4)
-            guard end <= usableBytes else { throw damage(number, "the freelist is invalid") }
+            guard end <= usableBytes else { throw corruption(number, "the freelist is invalid") }
             return [end..<usableBytes]
         case .root, .child: return try unusedRanges(ofBTree: page, number)
         case .firstOverflow, .laterOverflow:
@@ -107,7 +107,7 @@ package final class CleanPages {
             cellPointers: pointers..<pointers + 2 * page.number(at: start + 3, bytes: 2))
         guard type == 2 || type == 5 || type == 10 || type == 13, header.cellPointers.upperBound <= header.contentStart,
             header.contentStart <= usableBytes
-        else { throw damage(number, "its header is invalid") }
+        else { throw corruption(number, "its header is invalid") }
         return header
     }
 
@@ -117,7 +117,7 @@ package final class CleanPages {
         var (block, end) = (header.firstFreeblock, header.contentStart)
         while block != 0 {
             let size = page.number(at: block + 2, bytes: 2)
-            guard block >= end, size >= 4, block + size <= usableBytes else { throw damage(number, "a freeblock is invalid") }
+            guard block >= end, size >= 4, block + size <= usableBytes else { throw corruption(number, "a freeblock is invalid") }
             end = block + size
             ranges.append(block + 4..<end)
             block = page.number(at: block, bytes: 2)
@@ -145,7 +145,7 @@ package final class CleanPages {
             let rest = size - local - earlierPages * (usableBytes - 4)
             if owner.number(at: offset + local, bytes: 4) == first, (1...usableBytes - 4).contains(rest) { return rest }
         }
-        throw damage(last, "no row refers to this overflow page")
+        throw corruption(last, "no row refers to this overflow page")
     }
 
     // MARK: The freelist (1.5) and the pointer map (1.8)
@@ -156,10 +156,10 @@ package final class CleanPages {
             let page = try verifiedPage(trunk)
             let end = 8 + 4 * page.number(at: 4, bytes: 4)
             guard freelistTrunks.insert(trunk).inserted, end <= usableBytes else {
-                throw damage(trunk, "the freelist is invalid")
+                throw corruption(trunk, "the freelist is invalid")
             }
             for number in [trunk] + stride(from: 8, to: end, by: 4).map({ page.number(at: $0, bytes: 4) }) {
-                guard number <= pageCount else { throw damage(trunk, "the freelist is invalid") }
+                guard number <= pageCount else { throw corruption(trunk, "the freelist is invalid") }
                 free[number / 64] |= 1 << UInt64(number % 64)
             }
             trunk = page.number(at: 0, bytes: 4)
@@ -178,12 +178,12 @@ package final class CleanPages {
 
     private func entry(of number: Int) throws(StorageError) -> (kind: Kind, parent: Int) {
         let mapNumber = mapPage(of: number)
-        guard number > mapNumber else { throw damage(mapNumber, "the pointer map is invalid") }
+        guard number > mapNumber else { throw corruption(mapNumber, "the pointer map is invalid") }
         if maps.count > 64 { maps.removeAll() }
         let map = if let cached = maps[mapNumber] { cached } else { try verifiedPage(mapNumber) }
         maps[mapNumber] = map
         let offset = 5 * (number - mapNumber - 1)
-        guard let kind = Kind(rawValue: map[offset]) else { throw damage(mapNumber, "the pointer map is invalid") }
+        guard let kind = Kind(rawValue: map[offset]) else { throw corruption(mapNumber, "the pointer map is invalid") }
         return (kind, map.number(at: offset + 1, bytes: 4))
     }
 
@@ -196,17 +196,17 @@ package final class CleanPages {
     }
 
     private func verifiedPage(_ number: Int) throws(StorageError) -> [UInt8] {
-        guard number >= 1, number <= pageCount else { throw damage(number, "a page refers to it, but it does not exist") }
+        guard number >= 1, number <= pageCount else { throw corruption(number, "a page refers to it, but it does not exist") }
         let page = try readStored(number..<number + 1)
         try verify(page, number)
         return page
     }
 
     private func verify(_ page: [UInt8], _ number: Int) throws(StorageError) {
-        guard PageChecksum.isValid(page, number: UInt32(number)) else { throw damage(number, "its checksum is wrong") }
+        guard PageChecksum.isValid(page, number: UInt32(number)) else { throw corruption(number, "its checksum is wrong") }
     }
 
-    private func damage(_ number: Int, _ reason: String) -> StorageError {
+    private func corruption(_ number: Int, _ reason: String) -> StorageError {
         .corrupted(file: connection.path, location: "page \(number)", reason: reason)
     }
 }

@@ -86,7 +86,7 @@ private final class PathCursor {
         defer { selectChild.reset() }
         guard try selectChild.step() else { return }
         let found = selectChild.bytes(StateReader.nodeColumnCount)
-        // A damaged B-tree could otherwise make the cursor go round in circles.
+        // A corrupt B-tree could otherwise make the cursor go round in circles.
         guard found.compareBytes(to: name) >= 0 else {
             throw SQLiteError(
                 extendedCode: 11, message: "rows are out of order", file: reader.connection.path, sql: "table nodes")

@@ -56,7 +56,7 @@ package struct HistoryFile: Hashable, Sendable {
     /// files that were set aside.
     package init?(extendedName name: String) {
         guard let suffix = name.firstRange(of: ".db."), !name.hasSuffix(".db.zst"),
-            ![".partial", ".rejected", ".damaged", "-journal"].contains(where: name.hasSuffix)
+            ![".partial", ".rejected", ".corrupt", "-journal"].contains(where: name.hasSuffix)
         else { return nil }
         self.init(name: name[..<suffix.lowerBound] + ".db")
     }

@@ -128,7 +128,7 @@ package final class HistoryWriter: @unchecked Sendable {
             segment.isSuitable(for: buffer),
             segment.timeline == Timeline.unassigned || segment.timeline == buffer.timeline
         {
-            // If another program holds a lock on the file, or has damaged it, a new segment still works.
+            // If another program holds a lock on the file, or has corrupted it, a new segment still works.
             do { return try segment.append(buffer, end: end, stored: stored, maxBytes: limits.flushBytes) } catch {
                 closeConnection()
                 if case .diskFull = error { throw error }

@@ -30,7 +30,7 @@ extension BackupFile {
     /// Creates a member's two databases from a verified backup, in a directory that has none yet.
     package static func restore(
         _ file: String, into directory: DataDirectory, as options: RestoreOptions
-    ) throws(StorageError) -> BackupManifest {
+    ) throws(StorageError) -> CopyManifest {
         let manifest = try unpack(file, to: directory.stateDatabase)
         Failpoint.hit("restore.copied")
         _ = try startCluster(in: directory, from: file, as: options)
@@ -91,7 +91,7 @@ extension BackupFile {
 
     /// Copies a backup to `path`, verifies it, and makes the copy a state database.
     package static func unpack(_ file: String, to path: String, _ cancellation: CancellationToken = CancellationToken())
-        throws(StorageError) -> BackupManifest
+        throws(StorageError) -> CopyManifest
     {
         try FileOperations.requireFile(file, followLinks: true)
         try FileOperations.copy(file, to: path)

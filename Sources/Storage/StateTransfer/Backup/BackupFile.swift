@@ -12,7 +12,7 @@ package enum BackupFile {
     /// Makes a backup offline: the stored state, plus the entries that are known to be committed.
     package static func make(
         of reader: DirectoryReader, to path: String, progress: ProgressReport?
-    ) throws(StorageError) -> BackupManifest {
+    ) throws(StorageError) -> CopyManifest {
         try write(to: path, identity: reader.log.identity) { (partial: String) throws(StorageError) in
             progress?("copying the state database", 0, nil)
             defer { progress?("verifying the backup", 0, nil) }
@@ -24,7 +24,7 @@ package enum BackupFile {
 
     /// Makes a backup from the state database alone, for when the log is unreadable. It may lack the latest changes.
     package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?) throws(StorageError)
-        -> BackupManifest
+        -> CopyManifest
     {
         guard !FileOperations.exists(directory.stateDatabase + ".incoming") else {
             throw .rejected(
@@ -48,7 +48,7 @@ package enum BackupFile {
 
     /// Makes a backup from data imported from another store.
     package static func make(to path: String, identity: Identity, _ fill: (StateImport) throws(StorageError) -> Void)
-        throws(StorageError) -> BackupManifest
+        throws(StorageError) -> CopyManifest
     {
         try write(to: path, identity: identity) { (partial: String) throws(StorageError) in try fill(StateImport(partial)) }
     }
@@ -57,7 +57,7 @@ package enum BackupFile {
     package static func write(
         to path: String, identity: Identity, isDurable: Bool = true,
         _ makeCopy: (String) throws(StorageError) -> Void
-    ) throws(StorageError) -> BackupManifest {
+    ) throws(StorageError) -> CopyManifest {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
         let partial = path + ".partial"
         try FileOperations.remove(partial)
@@ -81,7 +81,7 @@ package enum BackupFile {
     ///   - stateHash: The expected state hash; nil accepts the one in the manifest.
     package static func verifyAndRename(
         _ partial: String, as path: String, isReplacing: Bool = false, stateHash: String? = nil, isDurable: Bool = true
-    ) throws(StorageError) -> BackupManifest {
+    ) throws(StorageError) -> CopyManifest {
         let manifest = try verify(partial)
         guard stateHash == nil || stateHash == manifest.stateHash else {
             throw .corrupted(file: path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
@@ -98,7 +98,7 @@ package enum BackupFile {
 
     /// Reads the manifest and verifies the file against it: SQLite's structure, the schema and the state hash.
     package static func verify(_ path: String, _ cancellation: CancellationToken = CancellationToken()) throws(StorageError)
-        -> BackupManifest
+        -> CopyManifest
     {
         let connection = try open(path, cancellation)
         defer { connection.close() }
@@ -106,7 +106,7 @@ package enum BackupFile {
     }
 
     /// Reads the manifest, the `state` row and the timeline number, without verifying the keys.
-    package static func readMetadata(_ path: String) throws(StorageError) -> (BackupManifest, StateMetadata, timeline: UInt32) {
+    package static func readMetadata(_ path: String) throws(StorageError) -> (CopyManifest, StateMetadata, timeline: UInt32) {
         let connection = try open(path, CancellationToken())
         defer { connection.close() }
         let reader = try StateReader(connection)

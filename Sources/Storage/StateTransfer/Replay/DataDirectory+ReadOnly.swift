@@ -12,7 +12,7 @@ extension DataDirectory {
         return (FileOperations.size(file + "-wal") ?? 0) == 0 ? .immutable : .reader
     }
 
-    /// Refuses the directory of a pre-release build without writing to it, so that that build can still open it.
+    /// Rejects the directory of a pre-release build without writing to it, so that that build can still open it.
     ///
     /// Reading a WAL would change its `-shm` file, so only the main files are read. Whatever is wrong with them otherwise is reported
     /// when they are opened.

@@ -8,7 +8,7 @@ import StorageFiles
 import V2Store
 
 /// The `backup` table of a backup, a base snapshot or a Raft snapshot.
-package struct BackupManifest: Equatable, Sendable {
+package struct CopyManifest: Equatable, Sendable {
     package var member: MemberID
     package var cluster: MemberID
     package var applied: LogPosition
@@ -35,7 +35,7 @@ package struct BackupManifest: Equatable, Sendable {
     package var link: ChainLink { ChainLink(position: applied, checksum: logChecksum ?? 0) }
 }
 
-/// The format of every copy of the state: one SQLite file with the tables of the state database and a `BackupManifest`.
+/// The format of every copy of the state: one SQLite file with the tables of the state database and a `CopyManifest`.
 enum ManifestDatabase {
     private static let manifestSQL =
         """
@@ -93,7 +93,7 @@ enum ManifestDatabase {
         }
     }
 
-    static func readManifest(_ reader: StateReader) throws(StorageError) -> BackupManifest {
+    static func readManifest(_ reader: StateReader) throws(StorageError) -> CopyManifest {
         let connection = reader.connection
         let row = try mapErrors { () throws(SQLiteError) in
             try connection.prepare(
@@ -110,7 +110,7 @@ enum ManifestDatabase {
         else {
             throw .corrupted(file: connection.path, location: "table backup", reason: "it is empty, or a value is out of range")
         }
-        return BackupManifest(
+        return CopyManifest(
             member: member, cluster: cluster,
             applied: LogPosition(index: Index(UInt64(row.integer(2))), term: Term(UInt64(row.integer(3)))),
             keysIndex: UInt64(row.integer(4)), time: row.integer(5), schema: Int(clamping: row.integer(6)),
@@ -119,7 +119,7 @@ enum ManifestDatabase {
     }
 
     /// Runs `StateCheck`, and returns the manifest if it matches the contents.
-    static func verify(_ reader: StateReader) throws(StorageError) -> BackupManifest {
+    static func verify(_ reader: StateReader) throws(StorageError) -> CopyManifest {
         var manifest = try readManifest(reader)
         let (state, summary) = try StateCheck.run(reader)
         func require<Value: Equatable>(_ column: String, _ stored: Value, _ found: Value) throws(StorageError) {

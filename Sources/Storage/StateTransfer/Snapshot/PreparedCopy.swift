@@ -15,7 +15,7 @@ package struct PreparedCopy {
         case base
     }
 
-    package let manifest: BackupManifest
+    package let manifest: CopyManifest
     /// Nil if the copy is on disk, at `partial`.
     private let stream: CopySource?
     private let database: String
@@ -31,7 +31,7 @@ package struct PreparedCopy {
         let partial = path + ".partial"
         (self.database, self.path, self.partial, self.cancellation) = (database, path, partial, cancellation)
         let log: String? = if case .snapshot(let log) = purpose { log } else { nil }
-        func addManifest(to file: Connection) throws(StorageError) -> BackupManifest {
+        func addManifest(to file: Connection) throws(StorageError) -> CopyManifest {
             let checksum = try log.map { (log) throws(StorageError) in try SnapshotFile.logChecksum(for: file, in: log) }
             try ManifestDatabase.writeManifest(file, identity, logChecksum: checksum)
             return try ManifestDatabase.readManifest(StateReader(file))
@@ -66,7 +66,7 @@ package struct PreparedCopy {
 
     /// Makes the copy a new, durable file at its path.
     @discardableResult
-    package func save() throws(StorageError) -> BackupManifest {
+    package func save() throws(StorageError) -> CopyManifest {
         defer { stream?.close() }
         return try Self.removingOnFailure(partial) { () throws(StorageError) in
             if let stream {
@@ -80,8 +80,8 @@ package struct PreparedCopy {
         }
     }
 
-    private static func removingOnFailure(_ path: String, _ body: () throws(StorageError) -> BackupManifest) throws(StorageError)
-        -> BackupManifest
+    private static func removingOnFailure(_ path: String, _ body: () throws(StorageError) -> CopyManifest) throws(StorageError)
+        -> CopyManifest
     {
         do { return try body() } catch {
             for suffix in FileOperations.databaseSuffixes { try? FileOperations.remove(path + suffix) }

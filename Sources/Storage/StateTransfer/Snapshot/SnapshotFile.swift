@@ -36,7 +36,7 @@ package enum SnapshotFile {
     package static func verify(
         _ path: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken(),
         checkVersion: (String) -> String? = { _ in nil }
-    ) throws(StorageError) -> BackupManifest {
+    ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(path, followLinks: false)
         guard let connection = try ManifestDatabase.open(path, cancellation) else {
             throw .corrupted(file: path, location: "the schema", reason: "it has no table backup with the expected definition")

@@ -16,8 +16,8 @@ final class StateStream: @unchecked Sendable {
     private let pages: CleanPages
 
     static func open(
-        _ frozen: FrozenState, _ cancellation: CancellationToken, addManifest: (Connection) throws(StorageError) -> BackupManifest
-    ) throws(StorageError) -> (source: CopySource, manifest: BackupManifest) {
+        _ frozen: FrozenState, _ cancellation: CancellationToken, addManifest: (Connection) throws(StorageError) -> CopyManifest
+    ) throws(StorageError) -> (source: CopySource, manifest: CopyManifest) {
         try frozen.reading { () throws(StorageError) in
             let connection = try frozen.connect()
             connection.interrupt { cancellation.isCancelled || (try? frozen.requireFrozen()) == nil }

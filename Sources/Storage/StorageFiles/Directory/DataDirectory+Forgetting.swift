@@ -21,11 +21,11 @@ extension DataDirectory {
         if forgottenEntry > 0 { try FileOperations.replace(other.forgottenFile, with: "\(forgottenEntry)\n") }
     }
 
-    /// The damaged and foreign files, and what a killed repair of the log has left.
+    /// The corrupt and foreign files, and what a killed repair of the log has left.
     package func setAsidePaths() throws(StorageError) -> [String] {
         let rejected = try FileOperations.list(history).filter { $0.hasSuffix(".rejected") || $0.hasSuffix(".rejected-journal") }
         let repairs = try FileOperations.list(logDirectory).filter { $0.hasPrefix("repair.scratch-") }
-        return [DamageMarker(in: self).keptPath].filter { !FileOperations.isAbsent($0) }
+        return [CorruptionMarker(in: self).keptPath].filter { !FileOperations.isAbsent($0) }
             + rejected.map { history + "/" + $0 } + repairs.map { logDirectory + "/" + $0 }
     }
 

@@ -15,7 +15,7 @@ import SQLite
 ///         ├── tree.db-checkpoint  the progress of the last checkpoint (`CheckpointMarker`)
 ///         ├── tree.db.incoming    a snapshot that is being installed
 ///         ├── history/            log segments and base snapshots (`HistoryFile`)
-///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`DamageMarker`)
+///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`CorruptionMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
 ///         ├── forgotten           the last `Forgetting` that this member has carried out
@@ -112,7 +112,7 @@ package final class DataDirectory {
     /// Throws if a directory without a log has other files of a member. They may be the last copy of the keys, and an empty
     /// member would tell its clients that all keys were deleted.
     package func requireNoRemains() throws(StorageError) {
-        let marker = DamageMarker(in: self)
+        let marker = CorruptionMarker(in: self)
         let hasHistory = try FileOperations.list(history).contains { $0.contains(".db") }
         let remains =
             [stateDatabase] + (hasHistory ? [history] : [])

@@ -33,7 +33,7 @@ extension DataDirectory {
         }
         let database = member + "/snap/db"
         guard let bytes = FileOperations.size(database), !EtcdMarker.isMarker(database) else { return false }
-        // A damaged marker must not stop a member. bbolt's smallest file has four pages.
+        // A corrupt marker must not stop a member. bbolt's smallest file has four pages.
         return !isInitialised || bytes > 4096
     }
 }

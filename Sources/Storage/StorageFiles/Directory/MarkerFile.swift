@@ -5,8 +5,8 @@ package enum MarkerFile: String {
     /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were added
     /// since, at every start.
     case forced
-    /// The running member has found damage in the log, of which start-up reads only parts.
-    case logDamaged = "log-damaged"
+    /// The running member has found corruption in the log, of which start-up reads only parts.
+    case logCorrupt = "log-corrupt"
 
     package func path(in directory: DataDirectory) -> String { directory.member + "/" + rawValue }
 

@@ -26,11 +26,11 @@ package enum Zstd {
 
     /// The file is untrusted. No more is written than it declares, and nothing unless that fits and begins like a database.
     ///
-    /// - Throws: `corrupted`, with `path`, if the file is truncated, damaged or anything but such a frame.
+    /// - Throws: `corrupted`, with `path`, if the file is truncated, corrupt or anything but such a frame.
     package static func decompress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil)
         throws(StorageError)
     {
-        func damage(_ reason: String) -> StorageError {
+        func corruption(_ reason: String) -> StorageError {
             .corrupted(file: path, location: "its zstd frame", reason: reason + "; replace it with an intact copy")
         }
         guard let context = ZSTD_createDCtx() else { throw .failed("cannot decompress \(path): out of memory") }
@@ -40,7 +40,7 @@ package enum Zstd {
         let declared = ZSTD_getFrameContentSize(start, start.count)
         // The two largest numbers stand for "unknown" and "invalid".
         guard declared != .max else { throw .rejected("\(path) does not declare its size; decompress it with zstd -d") }
-        guard let size = Int(exactly: declared), size > 0 else { throw damage("the header is truncated or invalid") }
+        guard let size = Int(exactly: declared), size > 0 else { throw corruption("the header is truncated or invalid") }
         let directory = FileOperations.directoryOf(target)
         if let free = FileOperations.freeBytes(directory), size > free - reservedBytes {
             throw .diskFull(
@@ -50,16 +50,16 @@ package enum Zstd {
         try convert(source, to: target, cancellation) { (input, output) throws(StorageError) in
             let before = input.pos
             let result = ZSTD_decompressStream(context, &output, &input)
-            if let reason = errorText(result) { throw damage(reason) }
+            if let reason = errorText(result) { throw corruption(reason) }
             let bytes = UnsafeRawBufferPointer(start: output.dst, count: output.pos)
             guard zip(bytes, "SQLite format 3\0".utf8.dropFirst(produced)).allSatisfy({ $0 == $1 }) else {
-                throw damage("it does not hold a SQLite file")
+                throw corruption("it does not hold a SQLite file")
             }
             consumed += input.pos - before
             produced += output.pos
-            guard produced <= size else { throw damage("it expands beyond the size that it declares") }
-            if result == 0, consumed < source.size { throw damage("other data follows it") }
-            if result == 0 ? produced < size : input.size == 0 && output.pos == 0 { throw damage("it is truncated") }
+            guard produced <= size else { throw corruption("it expands beyond the size that it declares") }
+            if result == 0, consumed < source.size { throw corruption("other data follows it") }
+            if result == 0 ? produced < size : input.size == 0 && output.pos == 0 { throw corruption("it is truncated") }
             return result == 0
         }
     }

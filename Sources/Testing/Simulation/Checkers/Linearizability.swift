@@ -12,7 +12,7 @@ package struct KeyOperation: Sendable {
         /// The value that was read, or nil if the key did not exist.
         case value(String?)
         /// The write was rejected: the comparison failed, or the key did not exist.
-        case refused
+        case rejected
         /// The client got no response. The operation may have taken effect, may still do so, or may never.
         case unknown
     }
@@ -193,11 +193,11 @@ package enum Linearizability {
         case (.read, .value(let read)): Effect(requires: values.number(read))
         case (.set(let new), .done), (.set(let new), .unknown): Effect(sets: values.number(new))
         case (.compareAndSwap(let old, let new), .done): Effect(requires: values.number(old), sets: values.number(new))
-        case (.compareAndSwap(let old, _), .refused): Effect(forbids: values.number(old))
+        case (.compareAndSwap(let old, _), .rejected): Effect(forbids: values.number(old))
         case (.compareAndSwap(let old, let new), .unknown):
             Effect(requires: values.number(old), sets: values.number(new), isOptional: true)
         case (.delete, .done): Effect(forbids: 0, sets: 0)
-        case (.delete, .refused): Effect(requires: 0)
+        case (.delete, .rejected): Effect(requires: 0)
         case (.delete, .unknown): Effect(sets: 0)
         case (.read, _), (.set, _), (.compareAndSwap, .value), (.delete, .value): Effect(isPossible: false)
         }

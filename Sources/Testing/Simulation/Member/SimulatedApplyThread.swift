@@ -135,7 +135,7 @@ final class SimulatedApplyThread: StateQueue {
             let outcome: ReadResult.Outcome
             switch try machine.tree.get(request.path, recursive: request.isRecursive) {
             case .success(let found): outcome = .found(found)
-            case .failure(let error): outcome = .refused(error)
+            case .failure(let error): outcome = .rejected(error)
             }
             return .read(number: request.number, ReadResult(outcome, index: machine.tree.index))
         }

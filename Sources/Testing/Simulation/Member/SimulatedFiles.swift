@@ -12,7 +12,7 @@ final class SimulatedFiles: ReplicaFiles {
     private let mailbox: ArchiveMailbox?
     private var lastReceived = 0
     /// The manifests of received snapshots by path, until they are installed or removed.
-    private var verified: [String: BackupManifest] = [:]
+    private var verified: [String: CopyManifest] = [:]
 
     init(_ loop: SimulatedLoop, _ mailbox: ArchiveMailbox?) { (self.loop, self.mailbox) = (loop, mailbox) }
 
@@ -80,7 +80,7 @@ final class SimulatedFiles: ReplicaFiles {
         } catch { throw error }
     }
 
-    private func copy(_ number: Int, from frozen: FrozenState?) throws(StorageError) -> ([UInt8], BackupManifest) {
+    private func copy(_ number: Int, from frozen: FrozenState?) throws(StorageError) -> ([UInt8], CopyManifest) {
         let directory = loop.host.directory
         let path = "\(directory.transfer)/outgoing-\(number)"
         let copy = try PreparedCopy(
@@ -124,7 +124,7 @@ final class SimulatedFiles: ReplicaFiles {
         try FileOperations.synchronize(path)
         do { verified[path] = try SnapshotFile.verify(path, cluster: World.cluster) } catch {
             guard error.isCorruption, loop.world.hadPageFault else { throw error }
-            loop.world.count("damaged snapshots rejected")
+            loop.world.count("corrupt snapshots rejected")
         }
         loop.world.count("snapshots received")
         loop.host.history.gapEnds.insert(sent.position.index.value)
@@ -141,11 +141,11 @@ final class SimulatedFiles: ReplicaFiles {
         }
     }
 
-    func takeVerified(_ path: String) -> BackupManifest? { verified.removeValue(forKey: path) }
+    func takeVerified(_ path: String) -> CopyManifest? { verified.removeValue(forKey: path) }
 }
 
 extension SnapshotCopy {
-    fileprivate init(_ path: String, _ manifest: BackupManifest) {
+    fileprivate init(_ path: String, _ manifest: CopyManifest) {
         self.init(path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash)
     }
 }

@@ -60,7 +60,7 @@ extension World {
         return member.replica.writes.propose(command, client: []) { result in
             switch result {
             case .done(let outcome, _): completion(.success(World.outcome(of: .success(outcome)) ?? .unknown))
-            case .refused, .denied: completion(.success(.unknown))
+            case .rejected, .denied: completion(.success(.unknown))
             case .unavailable(let reason): completion(.failure(reason))
             }
         }
@@ -73,7 +73,7 @@ extension World {
             return replica.reads.read(World.path(of: key), recursive: false, quorum: true, encoder: nil) { result in
                 switch result.outcome {
                 case .found(.file(let node)): completion(.success(.value(Workload.name(of: node.value))))
-                case .refused: completion(.success(.value(nil)))
+                case .rejected: completion(.success(.value(nil)))
                 case .found, .listed, .encoded, .unavailable: completion(.success(.unknown))
                 }
             }
@@ -81,7 +81,7 @@ extension World {
         return replica.writes.propose(command, client: []) { result in
             switch result {
             case .applied: completion(.success(.done))
-            case .refused: completion(.success(.refused))
+            case .rejected: completion(.success(.rejected))
             case .denied: completion(.success(.unknown))
             case .unavailable(let reason): completion(.failure(reason))
             }
@@ -161,7 +161,7 @@ extension World {
         let clientOutcome: KeyOperation.Outcome?
         switch outcome {
         case .event: clientOutcome = .done
-        case .rejected: clientOutcome = .refused
+        case .rejected: clientOutcome = .rejected
         case .mvcc(let result, _, _): clientOutcome = World.outcome(of: result)
         default: clientOutcome = nil
         }

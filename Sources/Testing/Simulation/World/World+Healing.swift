@@ -81,9 +81,9 @@ extension World {
         }
     }
 
-    /// As `HealingRestart`. If the marker cannot be made, the damage is found again.
+    /// As `HealingRestart`. If the marker cannot be made, the corruption is found again.
     func restartToHeal(_ host: SimulatedHost, after error: StorageError) {
-        try? DamageMarker(in: host.directory).create(reason: error.description)
+        try? CorruptionMarker(in: host.directory).create(reason: error.description)
         _ = disk.hasCrashed(host.volume)
         terminate(host.id)
         restart(host.id, after: random.within(10_000...1_000_000))
@@ -91,12 +91,12 @@ extension World {
 
     /// As `Healer`, with the real `StateRepair`. Returns false if there is no source yet.
     func healIfMarked(_ host: SimulatedHost) throws(StorageError) -> Bool {
-        let marker = DamageMarker(in: host.directory)
+        let marker = CorruptionMarker(in: host.directory)
         guard marker.exists else { return true }
         guard !host.isFull else { return false }
         let repair = try StateRepair(host.directory)
         defer { repair.close() }
-        guard try repair.confirmDamage(isCancelled: { false }) else { return true }
+        guard try repair.confirmCorruption(isCancelled: { false }) else { return true }
         guard let replacement = try findReplacement(repair, for: host) else { return false }
         try repair.install(replacement, reason: "simulated")
         host.reference = nil

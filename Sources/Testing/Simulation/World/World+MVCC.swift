@@ -31,8 +31,8 @@ extension World {
         switch result {
         case .range: return nil
         case .put: return .done
-        case .deleted(let count, _): return count > 0 ? .done : .refused
-        case .txn(let succeeded, _): return succeeded ? .done : .refused
+        case .deleted(let count, _): return count > 0 ? .done : .rejected
+        case .txn(let succeeded, _): return succeeded ? .done : .rejected
         }
     }
 

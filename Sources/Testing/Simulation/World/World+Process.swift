@@ -94,7 +94,8 @@ extension World {
         }
     }
 
-    /// Checks a disk with flipped bits or lost frames: damage that the startup checks missed must not have affected the state.
+    /// Checks a disk with flipped bits or lost frames: corruption that the startup checks missed must not have affected the
+    /// state.
     private func compareWithHash(_ stores: OpenedMember) throws(StorageError) {
         let reader = try StateReader(path: stores.directory.stateDatabase, as: .reader)
         defer { reader.close() }
@@ -119,7 +120,7 @@ extension World {
         let isPowerLoss = disk.hasCrashed(volume)
         let wasInjected = disk.hasFailed(volume) || isPowerLoss
         traceEvent("\(process.member) stops: \(error)")
-        if !wasInjected, hosts[slot].reference != nil, error.isDamage(toStateOf: hosts[slot].directory) {
+        if !wasInjected, hosts[slot].reference != nil, error.isCorruption(inStateOf: hosts[slot].directory) {
             return restartToHeal(hosts[slot], after: error)
         }
         if case .corrupted = error, !isPowerLoss, hosts[slot].isSuspect {

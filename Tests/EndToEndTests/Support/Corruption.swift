@@ -1,8 +1,8 @@
 import Foundation
 import StateStore
 
-/// Damages the state database of a data directory.
-enum Damage: CaseIterable {
+/// Corrupts the state database of a data directory.
+enum Corruption: CaseIterable {
     case flippedBit, missingFile, emptyFile, divergedState
 
     /// A value that `flipBit` looks for. It fills overflow pages, which only a read of this key touches.

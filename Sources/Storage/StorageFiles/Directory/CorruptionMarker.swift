@@ -2,9 +2,9 @@ import Glibc
 
 /// The directory `member/needs-healing`, which records that `tree.db` must not be served again.
 ///
-/// The damaged files stay where they are until a replacement is ready, so a member that cannot heal leaves them to the tools.
+/// The corrupt files stay where they are until a replacement is ready, so a member that cannot heal leaves them to the tools.
 /// They then move into the marker, and one rename of it to `member/damaged` ends the healing. Any crash before that repeats it.
-package struct DamageMarker {
+package struct CorruptionMarker {
     private let directory: DataDirectory
 
     package init(in directory: DataDirectory) { self.directory = directory }
@@ -76,7 +76,7 @@ package struct DamageMarker {
         try FileOperations.synchronize(directory.member)
     }
 
-    /// Ends the healing. Only an operator removes damaged files, which may have the last copy of a key.
+    /// Ends the healing. Only an operator removes corrupt files, which may have the last copy of a key.
     package func retire() throws(StorageError) {
         if FileOperations.exists(keptPath) { try FileOperations.rename(keptPath, to: path + "/earlier") }
         Failpoint.hit("heal.before-finish")
