@@ -182,7 +182,7 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-            "Manual", "MVCC", "History", "InspectProto", "Presentation", protobuf, subprocess,
+            "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Presentation", protobuf, subprocess,
         ]
             + nio),
     .target(

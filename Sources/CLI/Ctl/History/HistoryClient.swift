@@ -10,7 +10,7 @@ import Presentation
 /// other members when the first one lacks a range, and joins their windows.
 ///
 /// Its methods throw `HistoryError` or `CommandError`.
-final class HistoryClient {
+final class HistoryClient: HistorySource {
     struct Member: Sendable {
         let endpoint: V3.Endpoint
         let status: Inspect.Status
@@ -110,6 +110,11 @@ final class HistoryClient {
         return joined
     }
 
+    func allWindows() async -> [RetainedWindow] {
+        await askAllMembers()
+        return windows
+    }
+
     /// The error for a range that no member has. Prints why some members could not be asked.
     func notRetained() -> any Error {
         printProblems()
@@ -165,7 +170,6 @@ final class HistoryClient {
 
     // MARK: Queries
 
-    /// Resolves a moment. A time after the last entry gives `now`.
     func position(at moment: Moment) async throws -> HistoryPosition {
         guard case .time(let time) = moment, moment != .latest, clockDifference != 0 else {
             return try await recordedPosition(at: moment)
@@ -182,14 +186,6 @@ final class HistoryClient {
     func isInFuture(_ moment: Moment) -> Bool {
         guard case .time(let time) = moment, moment != .latest else { return false }
         return Int128(time) > Self.systemTime + max(clockDifference, 0) + Self.maxClockDifference
-    }
-
-    /// Resolves the moment after which changes are listed, which may be before the first entry.
-    func index(since moment: Moment) async throws -> UInt64 {
-        do { return try await position(at: moment).index } catch let error as HistoryError {
-            guard let index = error.initialIndex else { throw error }
-            return index
-        }
     }
 
     private func recordedPosition(at moment: Moment) async throws -> HistoryPosition {
@@ -213,9 +209,8 @@ final class HistoryClient {
         }
     }
 
-    /// Passes the changes of the entries after `start` and up to `end` to `body`, page by page, until it returns false.
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int? = nil,
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?,
         _ body: ([KeyChange]) async throws -> Bool
     ) async throws {
         try await require(after: start, upTo: end)
@@ -238,8 +233,6 @@ final class HistoryClient {
         }
     }
 
-    /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
-    /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int? = nil) async throws
         -> DifferencePage
     {
@@ -256,18 +249,6 @@ final class HistoryClient {
             (page, after, isFiltered) = (page.followed(by: later), upTo, isFiltered || response.isFiltered)
         }
         return page
-    }
-
-    /// Passes all pages of `differences` to `body`.
-    func visitDifferences(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyDifference]) async throws -> Void
-    ) async throws {
-        var remaining: KeySelection? = keys
-        while let selection = remaining {
-            let page = try await differences(of: selection, after: start, upTo: end)
-            remaining = page.next.map(keys.resuming)
-            try await body(page.differences)
-        }
     }
 
     private static func invalidResponse(_ member: Member) -> CommandError {

@@ -1,0 +1,89 @@
+import History
+import HistoryStore
+import Presentation
+import Recovery
+
+/// The v3 history in a data directory, a backup or an archive, up to the state that it had when it was first opened.
+final class FileHistory: HistorySource {
+    let space = KeySpace.v3
+    let isFiltered = false
+    let now: HistoryPosition
+    let isBackup: Bool
+    private let path: String
+    private let windows: [RetainedWindow]
+    /// Nil while paused.
+    private var openView: StoreView?
+
+    init(_ path: String, timeline: String?, scope: StoreView.Scope, console: Console) throws {
+        let view = try Self.open(path, timeline: timeline, scope: scope)
+        for notice in view.notices { console.errorLine("Warning: " + SafeText.printable(notice)) }
+        (self.path, now, isBackup, windows) = (path, try view.current(), view.kind == .backup, view.changes.windows)
+        openView = view
+    }
+
+    private static func open(_ path: String, timeline: String?, scope: StoreView.Scope) throws(CommandError) -> StoreView {
+        do { return try StoreView(path, timeline: timeline, scope: scope) } catch { throw CommandError(v3: "--source: \(error)") }
+    }
+
+    private func view() throws -> StoreView {
+        if let openView { return openView }
+        let view = try Self.open(path, timeline: nil, scope: .everything)
+        guard (try? view.changes.position(at: now.index)) == now else {
+            throw CommandError(v3: "\(path) no longer has the history that this command began with; run it again")
+        }
+        openView = view
+        return view
+    }
+
+    func pause() { if openView?.isRunning == true { openView = nil } }
+
+    func allWindows() -> [RetainedWindow] { windows }
+
+    func position(at moment: Moment) throws -> HistoryPosition {
+        if isBackup {
+            if [.latest, .index(now.index), .revision(now.revision)].contains(moment) { return now }
+            throw CommandError(v3: "a backup has only one state, here \(now.text); name no moment, or use an archive as --source")
+        }
+        let view = try view()
+        return try view.changes.position(at: min(view.index(at: moment, in: space), now.index))
+    }
+
+    func require(after start: UInt64, upTo end: UInt64) throws { try windows.require(after: start, upTo: end) }
+
+    func visitChanges(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) async throws -> Bool
+    ) async throws {
+        let limit = pageSize.map { PageLimit(items: $0) } ?? PageLimit()
+        var after = start
+        while after < end {
+            var (page, bytes, reached) = ([KeyChange](), 0, end)
+            try view().changes.visitChanges(of: keys, after: after, upTo: end) { change in
+                if let last = page.last, last.index != change.index, page.count >= limit.items || bytes >= limit.bytes {
+                    reached = last.index
+                    return false
+                }
+                page.append(change)
+                bytes += change.bytes
+                return true
+            }
+            after = try await body(page) ? reached : end
+        }
+    }
+
+    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws -> DifferencePage {
+        try view().changes.differences(
+            of: keys, after: start, upTo: end, limit: pageSize.map { PageLimit(items: $0) } ?? PageLimit())
+    }
+
+    /// Returns the first of the selected keys that exist at `index`, in order, and the key at which the next page starts.
+    func page(of keys: KeySelection, at index: UInt64, limit: Int = 500, withValues: Bool = true) throws
+        -> (found: [(key: [UInt8], state: KeyState)], next: [UInt8]?)
+    {
+        var (found, next) = ([(key: [UInt8], state: KeyState)](), [UInt8]?.none)
+        try view().scan(keys, at: index, withValues: withValues) { key, state in
+            if found.count < limit { found.append((key, state)) } else { next = key }
+            return next == nil ? .next : .stop
+        }
+        return (found, next)
+    }
+}

@@ -1,0 +1,96 @@
+import GoCompat
+import History
+import Recovery
+
+/// The past of one key store, for `revert` and `kube`: the cluster's own history, or the files that `--source` names.
+///
+/// Files may lag behind the cluster or come from another one, so present states and guards must come from `TargetCluster`.
+/// The methods throw `HistoryError`, `CommandError` or `V3.CallError`.
+protocol HistorySource: AnyObject {
+    var space: KeySpace { get }
+    /// The last state that the source has.
+    var now: HistoryPosition { get }
+    /// Whether a selection so far included keys that the user may not read.
+    var isFiltered: Bool { get }
+    /// All retained windows up to `now`, in ascending order.
+    func allWindows() async -> [RetainedWindow]
+    /// Resolves a moment. A time after the last entry gives `now`.
+    func position(at moment: Moment) async throws -> HistoryPosition
+    /// Throws unless the source has every change after `start` and up to `end`.
+    func require(after start: UInt64, upTo end: UInt64) async throws
+    /// Passes the changes of the entries after `start` and up to `end` to `body`, page by page, until it returns false.
+    func visitChanges(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) async throws -> Bool
+    ) async throws
+    /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
+    /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
+    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) async throws -> DifferencePage
+    /// Closes the files of a running directory, whose WAL grows while they are open. Call it before waiting; a query reopens them.
+    func pause()
+}
+
+extension HistorySource {
+    func pause() {}
+
+    /// Resolves the moment after which changes are listed, which may be before the first entry.
+    func index(since moment: Moment) async throws -> UInt64 {
+        do { return try await position(at: moment).index } catch let error as HistoryError {
+            guard let index = error.initialIndex else { throw error }
+            return index
+        }
+    }
+
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyChange]) async throws -> Bool)
+        async throws
+    {
+        try await visitChanges(of: keys, after: start, upTo: end, pageSize: nil, body)
+    }
+
+    /// Passes all pages of `differences` to `body`.
+    func visitDifferences(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyDifference]) async throws -> Void
+    ) async throws {
+        var remaining: KeySelection? = keys
+        while let selection = remaining {
+            let page = try await differences(of: selection, after: start, upTo: end, pageSize: nil)
+            remaining = page.next.map(keys.resuming)
+            try await body(page.differences)
+        }
+    }
+}
+
+extension V3.Invocation {
+    static let sourceFlags = [
+        Flag(
+            "source", kind: .string(), usage: "read the past from this data directory, backup or archive instead of the cluster"),
+        Flag("timeline", kind: .string(), usage: "the timeline to read, if the archive in --source has several"),
+    ]
+
+    /// Opens the files of `--source`; nil without that flag.
+    func fileHistory(scope: StoreView.Scope) throws -> FileHistory? {
+        guard flags.given.contains("source") else {
+            guard flags.given.contains("timeline") else { return nil }
+            throw CommandError(v3: "--timeline selects within an archive; name one with --source", status: CommandError.badUsage)
+        }
+        guard keySpace == .v3 else {
+            throw CommandError(v3: "--source is for v3 keys; read v2 keys with `etcliteutl get`", status: CommandError.badUsage)
+        }
+        let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil
+        return try FileHistory(flags.string("source"), timeline: timeline, scope: scope, console: console)
+    }
+
+    /// Opens `--source`, or else the cluster's history.
+    ///
+    /// - Parameters:
+    ///   - since: The earliest moment that will be read, so that the older files of an archive stay closed.
+    ///   - target: The connection to use, so that a password is asked for only once.
+    func historySource(since: Moment? = nil, target: TargetCluster? = nil) async throws -> any HistorySource {
+        guard let files = try fileHistory(scope: .changes(from: since, to: nil)) else {
+            guard let target else { return try await HistoryClient(self, space: keySpace) }
+            return try await HistoryClient(target.connection, space: .v3, console: console)
+        }
+        guard files.isBackup else { return files }
+        let cluster = if let target { target } else { try await TargetCluster(self) }
+        return try await BackupHistory(files, cluster)
+    }
+}

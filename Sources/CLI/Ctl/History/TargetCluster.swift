@@ -1,0 +1,78 @@
+import EtcdProto
+import FoundationEssentials
+import History
+import MVCC
+import SwiftProtobuf
+
+/// The cluster that `revert` and `kube` write to. Only the v3 API is used, so it may be etcd.
+struct TargetCluster {
+    /// The default of `--max-txn-ops`.
+    private static let maxKeysPerTransaction = 128
+
+    let connection: InspectClient
+
+    var client: V3.Client { connection.v3 }
+
+    init(_ invocation: V3.Invocation) async throws { connection = try await InspectClient(invocation, usesToken: true) }
+
+    init(_ connection: InspectClient) { self.connection = connection }
+
+    func makeWriter(restoresExpired: Bool = false) -> V3RevertWriter {
+        V3RevertWriter(client, timeout: connection.queryTimeout, restoresExpired: restoresExpired)
+    }
+
+    /// The present revision. An empty transaction is linearizable, and needs no permission.
+    func revision() async throws -> Int64 { try await client.call(.transaction).header.revision }
+
+    /// Returns the states of those keys that exist.
+    ///
+    /// - Parameter revision: 0 for the present.
+    func states(of keys: [[UInt8]], at revision: Int64 = 0) async throws -> [[UInt8]: KeyState] {
+        var (states, rest, size) = ([[UInt8]: KeyState](), keys[...], Self.maxKeysPerTransaction)
+        while !rest.isEmpty {
+            var request = Etcdserverpb_TxnRequest()
+            for key in rest.prefix(size) {
+                var read = Etcdserverpb_RequestOp()
+                read.requestRange.key = Data(key)
+                read.requestRange.revision = revision
+                request.success.append(read)
+            }
+            do {
+                let response = try await client.call(.transaction, request, timeout: connection.queryTimeout)
+                for found in response.responses.flatMap(\.responseRange.kvs) { states[Array(found.key)] = Self.state(found) }
+                rest = rest.dropFirst(size)
+            } catch V3.CallError.rejected(_, "etcdserver: too many operations in txn request") where size > 1 {
+                size /= 2
+            }
+        }
+        return states
+    }
+
+    /// Returns the first of the selected keys that exist, in order, and the key at which the next page starts.
+    func page(of keys: KeySelection, limit: Int = 500, withValues: Bool = true) async throws
+        -> (found: [(key: [UInt8], state: KeyState)], next: [UInt8]?)
+    {
+        var request = Etcdserverpb_RangeRequest()
+        (request.key, request.rangeEnd) = (Data(keys.range.start.isEmpty ? [0] : keys.range.start), Data(keys.range.rangeEnd))
+        (request.limit, request.keysOnly) = (Int64(limit), !withValues)
+        let response = try await client.call(.range, request, timeout: connection.queryTimeout)
+        let found = response.kvs.map { (key: Array($0.key), state: Self.state($0)) }.filter { keys.contains($0.key) }
+        return (found, response.more ? found.last.map { $0.key + [0] } : nil)
+    }
+
+    /// Visits the selected keys that exist, in order. The pages may be of different revisions.
+    func visitKeys(_ keys: KeySelection, withValues: Bool = true, _ body: ([UInt8], KeyState) throws -> Void) async throws {
+        var remaining: KeySelection? = keys
+        while let selection = remaining {
+            let (found, next) = try await page(of: selection, withValues: withValues)
+            remaining = next.map(keys.resuming)
+            for (key, state) in found { try body(key, state) }
+        }
+    }
+
+    private static func state(_ found: Mvccpb_KeyValue) -> KeyState {
+        KeyState(
+            value: Array(found.value), created: found.createRevision, modified: found.modRevision, version: found.version,
+            lease: found.lease)
+    }
+}
