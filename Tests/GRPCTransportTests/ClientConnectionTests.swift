@@ -31,13 +31,13 @@ struct ClientConnectionTests {
         var (writer, block) = (HPACKWriter(), ByteBuffer())
         writer.writeTrailersOnly(0, "", http: 200, into: &block)
         try send(FrameType.headers, flags: FrameFlag.endHeaders | FrameFlag.endStream, stream: 1, block)
-        #expect(try call.nextMessage(on: channel.eventLoop).wait() == nil)
+        #expect(try call.nextMessages(on: channel.eventLoop).wait() == nil)
     }
 
     /// Closes the connection, and returns whether the call's error permits a retry.
     private func mayRepeat() -> Bool? {
         channel.pipeline.fireChannelInactive()
-        return #expect(throws: HTTPClientError.self) { try call.nextMessage(on: channel.eventLoop).wait() }?.isConnectFailure
+        return #expect(throws: HTTPClientError.self) { try call.nextMessages(on: channel.eventLoop).wait() }?.isConnectFailure
     }
 
     @Test(arguments: [false, true]) func lostCallMayBeRepeatedOnlyIfUnsent(isSent: Bool) throws {

@@ -56,9 +56,11 @@ package struct GRPCClient: Sendable {
         defer { cancel() }
         try await withTaskCancellationHandler(
             operation: {
-                while let message = try await loop.flatSubmit({ call.value.nextMessage(on: loop) }).get() {
-                    try Task.checkCancellation()
-                    guard try await consume(message) else { return }
+                while let batch = try await loop.flatSubmit({ call.value.nextMessages(on: loop) }).get() {
+                    for message in batch {
+                        try Task.checkCancellation()
+                        guard try await consume(message) else { return }
+                    }
                 }
             }, onCancel: cancel)
     }

@@ -12,7 +12,7 @@ final class GRPCClientCall {
     private let maxMessageBytes: Int
     private var received = ByteBuffer()
     private var outcome: Result<Void, any Error>?
-    private var reader: EventLoopPromise<[UInt8]?>?
+    private var reader: EventLoopPromise<[[UInt8]]?>?
 
     init(_ url: HTTPURL, _ metadata: HTTPClientHeaders, _ messages: [[UInt8]], halfCloses: Bool, maxMessageBytes: Int) {
         (self.halfCloses, self.maxMessageBytes) = (halfCloses, maxMessageBytes)
@@ -30,9 +30,9 @@ final class GRPCClientCall {
     /// False while the consumer lags, which applies backpressure to the server.
     var wantsInput: Bool { reader != nil || received.readableBytes < 64 << 10 }
 
-    /// Returns the next response message, or nil after the status OK.
-    func nextMessage(on loop: any EventLoop) -> EventLoopFuture<[UInt8]?> {
-        let promise = loop.makePromise(of: [UInt8]?.self)
+    /// Returns the response messages that have arrived, at least one, or nil after the status OK.
+    func nextMessages(on loop: any EventLoop) -> EventLoopFuture<[[UInt8]]?> {
+        let promise = loop.makePromise(of: [[UInt8]]?.self)
         reader = promise
         deliver()
         connection?.readIfWanted()
@@ -53,14 +53,15 @@ final class GRPCClientCall {
 
     private func deliver() {
         guard let reader = reader.take() else { return }
-        var rest = received
-        if let (flag, length) = rest.readMultipleIntegers(as: (UInt8, UInt32).self) {
-            guard flag == 0, length <= maxMessageBytes else { return reader.fail(GRPCClient.Failure.invalidResponse) }
-            if let message = rest.readBytes(length: Int(length)) {
-                received = rest
-                return reader.succeed(message)
-            }
+        var (rest, messages) = (received, [[UInt8]]())
+        while let (flag, length) = rest.readMultipleIntegers(as: (UInt8, UInt32).self) {
+            let isValid = flag == 0 && length <= maxMessageBytes
+            if !isValid, messages.isEmpty { return reader.fail(GRPCClient.Failure.invalidResponse) }
+            guard isValid, let message = rest.readBytes(length: Int(length)) else { break }
+            messages.append(message)
+            received = rest
         }
+        guard messages.isEmpty else { return reader.succeed(messages) }
         switch outcome {
         case nil: self.reader = reader
         case .failure(let error): reader.fail(error)

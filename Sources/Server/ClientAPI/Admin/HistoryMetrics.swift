@@ -4,12 +4,14 @@ import NIOCore
 import ReplicaRuntime
 
 /// Writes the metrics of the history and the archive. docs/recovery.md has alert rules for them.
-struct HistoryMetrics {
+package struct HistoryMetrics {
     let status: ArchiverStatus
     /// In nanoseconds since 1970 UTC.
     let now = WallClock.systemTime
 
-    func write(into page: inout ByteBuffer) {
+    package init(status: ArchiverStatus) { self.status = status }
+
+    package func write(into page: inout ByteBuffer) {
         write(
             "etclite_backup_age_seconds", .gauge, age(status.backupTime), into: &page,
             help: "Time since this member last made and verified a backup or a base snapshot, in seconds; +Inf if unknown.")

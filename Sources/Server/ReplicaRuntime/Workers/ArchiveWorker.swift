@@ -12,7 +12,7 @@ import Synchronization
 /// The history thread, which runs the steps of the `Archiver` and gives its long work threads of their own.
 ///
 /// `@unchecked Sendable`: `archiver` is confined to its thread once that has started; the rest is Sendable itself.
-final class ArchiveWorker: @unchecked Sendable {
+package final class ArchiveWorker: @unchecked Sendable {
     private enum Item: Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
         case makeRoom(Int, done: Inbox<Void>)
@@ -39,7 +39,7 @@ final class ArchiveWorker: @unchecked Sendable {
         }
     }
 
-    let writer: HistoryWriter
+    package let writer: HistoryWriter
     private let archiver: Archiver
     private let volume: String
     private let shared = Shared()
@@ -50,7 +50,7 @@ final class ArchiveWorker: @unchecked Sendable {
     private static let drainNanoseconds = 5 * HistorySettings.second
 
     /// Does no I/O that grows with the history.
-    init(
+    package init(
         _ directory: DataDirectory, _ settings: HistorySettings, identity: Identity, logEnd: Index, fileLock: StateFileLock,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) {
@@ -108,9 +108,13 @@ final class ArchiveWorker: @unchecked Sendable {
         }
     }
 
-    /// Starts the thread.
+    /// Starts the thread, with base snapshots that may be streamed.
     func start(flushWorker: FlushWorker) {
         shared.freezer.withLock { $0 = StateFreezer(flushWorker: flushWorker, archiveWorker: nil) }
+        start()
+    }
+
+    package func start() {
         WorkerThread(name: "history") { [self] in WritePacer.run { run() } }.detach()
     }
 
@@ -147,7 +151,7 @@ final class ArchiveWorker: @unchecked Sendable {
 
     // MARK: For any thread
 
-    var status: ArchiverStatus { published.withLock { $0 } }
+    package var status: ArchiverStatus { published.withLock { $0 } }
 
     /// See `Archiver.forget`.
     func forget(upTo index: UInt64, done: @escaping @Sendable (StorageError?) -> Void) {
@@ -160,7 +164,7 @@ final class ArchiveWorker: @unchecked Sendable {
     func setSuspended(_ isSuspended: Bool) { shared.isSuspended.store(isSuspended, ordering: .relaxed) }
 
     /// Sets the receiver of `ArchiverEvent.corruption`, which is called on the history thread.
-    func onCorruption(_ handle: @escaping @Sendable (StorageError) -> Void) { shared.corruption.set(handle) }
+    package func onCorruption(_ handle: @escaping @Sendable (StorageError) -> Void) { shared.corruption.set(handle) }
 
     /// Cancels the base snapshot that is being made, which is in the way of a snapshot. It is made again later.
     func cancelBase() { shared.base.withLock { $0.cancellation }?.cancel() }
@@ -187,7 +191,7 @@ final class ArchiveWorker: @unchecked Sendable {
     }
 
     /// Closes the last segment and archives it, within a time limit. Call after the last flush.
-    func stop() {
+    package func stop() {
         shared.inbox.submit(.stop)
         _ = stopped.takeAll()
     }

@@ -18,6 +18,7 @@ import SQLite
 ///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`CorruptionMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
+///         ├── recording           the directory belongs to a recorder (`MarkerFile.recording`)
 ///         ├── forgotten           the last `Forgetting` that this member has carried out
 ///         ├── snap/db             for scripts that look for etcd's database (`EtcdMarker`)
 ///         ├── reserve             space for starting on a full disk (`BallastFile`)
@@ -63,6 +64,11 @@ package final class DataDirectory {
     /// - Parameter walDirectory: The directory for the log; nil for `member/`.
     package func openForServing(walDirectory: String? = nil) throws(StorageError) -> [String] {
         try requireUsable(walDirectory: walDirectory)
+        if MarkerFile.recording.exists(in: self) {
+            throw .rejected(
+                "\(path) is a recording of another cluster, and cannot be served. To make a member with its keys, run: "
+                    + "etcliteutl restore --archive \(WALDirectory.quote(history)) --data-dir NEW")
+        }
         let wal = walDirectory.map(WALDirectory.init)
         if let wal, !isInitialised, FileOperations.kind(walLinkFile) == nil {
             try wal.requireVacant(for: self)

@@ -7,6 +7,8 @@ package enum MarkerFile: String {
     case forced
     /// The running member has found corruption in the log, of which start-up reads only parts.
     case logCorrupt = "log-corrupt"
+    /// The directory belongs to `etcliteutl record`. A server would add revisions that the recorded cluster never had.
+    case recording
 
     package func path(in directory: DataDirectory) -> String { directory.member + "/" + rawValue }
 
@@ -26,6 +28,6 @@ package enum MarkerFile: String {
 
     /// Marks a copy that keeps the member's identity like its source. The copy has a new log.
     package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
-        for marker in [diverged, forced] where marker.exists(in: source) { try marker.create(in: copy) }
+        for marker in [diverged, forced, recording] where marker.exists(in: source) { try marker.create(in: copy) }
     }
 }
