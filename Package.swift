@@ -177,7 +177,8 @@ let targets: [Target] = [
             "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "Presentation",
         ]),
     module("CLI/Manual"),
-    module("CLI/Presentation", ["GoCompat", "History", "MVCC"]),
+    module("CLI/Kubernetes", ["GoCompat"]),
+    module("CLI/Presentation", ["GoCompat", "History", "Kubernetes", "MVCC"]),
     module(
         "CLI/Ctl",
         [

@@ -74,7 +74,7 @@ private enum Boundaries {
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
                 "V2Store", "Manual", "InspectProto", "GRPCTransport",
             ],
-            "Manual": [], "Presentation": ["History", "MVCC"],
+            "Manual": [], "Kubernetes": [], "Presentation": ["History", "Kubernetes", "MVCC"],
             "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
         ]
     ) { first, _ in first }
@@ -85,7 +85,7 @@ private enum Boundaries {
     /// Modules that may also import `GoCompat`.
     static let goCompatUsers: Set<String> = [
         "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl", "Presentation",
-        "InspectProto", "APICommon", "V2API", "V3API",
+        "InspectProto", "APICommon", "V2API", "V3API", "Kubernetes",
     ]
 
     /// Modules that may also import `Background`, and so start threads.

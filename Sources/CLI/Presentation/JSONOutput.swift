@@ -1,20 +1,18 @@
 import GoCompat
+import Kubernetes
 
 /// One member of a JSON object that is being built. A nil value omits it.
 package typealias JSONField = (name: String, value: JSONValue?)
 
 /// Construction and printing of the tools' JSON output.
 extension JSONValue {
-    package init(_ text: String) { self = .string(Array(text.utf8)) }
-    package init(_ number: some BinaryInteger) { self = .number(Array(String(number).utf8)) }
-
     package init(fields: [JSONField]) {
         self = .object(fields.compactMap { field in field.value.map { (Array(field.name.utf8), $0) } })
     }
 
     /// The lossless form of a byte string: `NAME` as text, and also `NAMEBase64` if the bytes are not valid UTF-8.
     package static func fields(_ name: String, bytes: [UInt8]) -> [JSONField] {
-        [(name, .string(bytes)), (name + "Base64", SafeText.isUTF8(bytes[...]) ? nil : .string(base64(bytes)))]
+        [(name, .string(bytes)), (name + "Base64", SafeText.isUTF8(bytes[...]) ? nil : JSONValue(base64: bytes))]
     }
 
     /// The value on one line that is safe for a terminal.
@@ -27,6 +25,20 @@ extension JSONValue {
         case .array(let values): "[" + values.map(\.line).joined(separator: ",") + "]"
         case .object(let members): "{" + members.map { Self.quoted($0.name) + ":" + $0.value.line }.joined(separator: ",") + "}"
         }
+    }
+
+    /// The whole value as YAML that is safe for a terminal. Print it with a final newline, which may be part of the last string.
+    package var yaml: String {
+        var output = DisplayLines(maxLines: .max)
+        YAMLWriter.write(self, to: &output)
+        return output.lines.joined(separator: "\n")
+    }
+
+    /// The whole value as pretty-printed JSON that is safe for a terminal.
+    package var indented: String {
+        var output = DisplayLines(maxLines: .max)
+        write(to: &output)
+        return output.lines.joined(separator: "\n")
     }
 
     /// Pretty-prints the value with its members in their order and its numbers as they were written.
@@ -66,17 +78,5 @@ extension JSONValue {
             }
         }
         return text + "\""
-    }
-
-    /// RFC 4648 §4.
-    private static func base64(_ bytes: [UInt8]) -> [UInt8] {
-        let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-        var text: [UInt8] = []
-        for start in stride(from: 0, to: bytes.count, by: 3) {
-            let group = bytes[start...].prefix(3)
-            let bits = group.reduce(0) { $0 << 8 | Int($1) } << (8 * (3 - group.count))
-            for digit in 0..<4 { text.append(digit <= group.count ? alphabet[bits >> (18 - 6 * digit) & 63] : UInt8(ascii: "=")) }
-        }
-        return text
     }
 }

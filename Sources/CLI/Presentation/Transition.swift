@@ -1,5 +1,6 @@
 import GoCompat
 import History
+import Kubernetes
 
 /// The step from one state of a key to another, for reading. Nil is a key that does not exist.
 package struct Transition {
@@ -12,9 +13,10 @@ package struct Transition {
     private let old: ValueDisplay?
     private let new: ValueDisplay?
 
-    package init(from before: KeyState?, to after: KeyState?) {
+    package init(from before: KeyState?, to after: KeyState?, options: KubernetesObject.Options = .init()) {
         (self.before, self.after) = (before, after)
-        (old, new) = (before.map { ValueDisplay($0.value) }, after.map { ValueDisplay($0.value) })
+        old = before.map { ValueDisplay($0.value, options: options) }
+        new = after.map { ValueDisplay($0.value, options: options) }
     }
 
     /// One line, such as `"a" -> "b"` or `"b" -> (none)`.
@@ -23,12 +25,14 @@ package struct Transition {
         return from == to && !diffIsNeeded ? "\(to) (unchanged)" : from == to ? to : "\(from) -> \(to)"
     }
 
-    /// A unified diff of the displayed values; empty if `summary` says everything.
+    /// The changed fields of a Kubernetes object, or a unified diff of the displayed values; empty if `summary` says everything.
     package var diff: [String] {
         guard diffIsNeeded else { return [] }
         if [old, new].allSatisfy({ $0 == nil || $0?.format == .encrypted }) { return [] }
-        var lines = LineDiff.unified(from: old?.lines ?? [], to: new?.lines ?? [])
-        if lines.isEmpty { return ["(the values differ only in bytes that are not shown, such as white space)"] }
+        let fields = old?.decoded.flatMap { new?.decoded?.diff(from: $0) }
+        var lines = fields ?? LineDiff.unified(from: old?.lines ?? [], to: new?.lines ?? [])
+        let example = fields == nil ? "white space" : "managedFields"
+        if lines.isEmpty { return ["(the values differ only in bytes that are not shown, such as \(example))"] }
         if before == nil || after == nil { lines.removeFirst() }
         let omitted = lines.count - Self.maxLines
         return lines.prefix(Self.maxLines).map { SafeText.shortened($0, to: Self.maxLineLength) }

@@ -1,4 +1,5 @@
 import GoCompat
+import Kubernetes
 
 /// A stored value in a form for reading. Every text is safe for a terminal, whatever the bytes are.
 package struct ValueDisplay {
@@ -9,7 +10,7 @@ package struct ValueDisplay {
     private enum Content {
         case text, binary
         case json(JSONValue)
-        case protobuf(KubernetesObject, ArraySlice<UInt8>)
+        case kubernetes(ObjectMetadata)
         case encrypted(provider: String)
     }
 
@@ -20,20 +21,17 @@ package struct ValueDisplay {
 
     private let bytes: [UInt8]
     private let content: Content
+    private let modRevision: Int64?
+    private let options: KubernetesObject.Options
 
-    package init(_ bytes: [UInt8]) { (self.bytes, content) = (bytes, Self.classify(bytes)) }
+    /// The revision and the options apply to Kubernetes objects.
+    package init(_ bytes: [UInt8], modRevision: Int64? = nil, options: KubernetesObject.Options = .init()) {
+        (self.bytes, content, self.modRevision, self.options) = (bytes, Self.classify(bytes), modRevision, options)
+    }
 
     private static func classify(_ bytes: [UInt8]) -> Content {
-        if bytes.starts(with: "k8s\0".utf8), let envelope = ProtobufMessage(bytes.dropFirst(4)),
-            let object = KubernetesObject(envelope: envelope)
-        {
-            return .protobuf(object, envelope.bytes(2) ?? [])
-        }
-        if bytes.starts(with: "k8s:enc:".utf8) {
-            // The provider, its version and the key's name precede the ciphertext.
-            let parts = bytes.dropFirst(8).prefix(200).split(separator: UInt8(ascii: ":"), maxSplits: 3).dropLast()
-            return .encrypted(provider: parts.map { SafeText.escaped($0) }.joined(separator: ":"))
-        }
+        if let metadata = ObjectMetadata(bytes) { return .kubernetes(metadata) }
+        if case .encrypted(let provider) = StoredValue(bytes) { return .encrypted(provider: SafeText.escaped(provider)) }
         guard SafeText.isText(bytes[...]) else { return .binary }
         guard bytes.count <= maxJSONBytes, let first = bytes.first(where: { $0 > 0x20 }), "{[".utf8.contains(first) else {
             return .text
@@ -46,19 +44,15 @@ package struct ValueDisplay {
         switch content {
         case .text: .text
         case .binary: .binary
-        case .json: object == nil ? .json : .kubernetes
-        case .protobuf: .kubernetes
+        case .json: .json
+        case .kubernetes: .kubernetes
         case .encrypted: .encrypted
         }
     }
 
-    package var object: KubernetesObject? {
-        switch content {
-        case .json(let json): KubernetesObject(json)
-        case .protobuf(let object, _): object
-        case .text, .binary, .encrypted: nil
-        }
-    }
+    package var object: ObjectMetadata? { if case .kubernetes(let metadata) = content { metadata } else { nil } }
+
+    var decoded: KubernetesObject? { object == nil ? nil : KubernetesObject(bytes, modRevision: modRevision, options: options) }
 
     /// The whole value on one line, if it is short: `"text"`, or `X'00FF'`.
     package var inline: String? {
@@ -67,7 +61,7 @@ package struct ValueDisplay {
         case .text: return GoFormat.quoted(bytes)
         case .json: return SafeText.escaped(bytes)
         case .binary: return bytes.count * 2 <= Self.maxInlineBytes ? "X'\(Hex.encoded(bytes, uppercase: true))'" : nil
-        case .protobuf, .encrypted: return nil
+        case .kubernetes, .encrypted: return nil
         }
     }
 
@@ -75,15 +69,15 @@ package struct ValueDisplay {
     package var summary: String {
         if let inline { return inline }
         let size = GoFormat.size(Int64(bytes.count))
-        if let object { return "\(object.summary) (\(size))" }
         switch content {
         case .encrypted(let provider): return "encrypted by Kubernetes with \(provider) (\(size))"
-        case .binary, .protobuf: return "binary (\(size))"
+        case .kubernetes(let metadata): return "\(metadata.summary) (\(size))"
+        case .binary: return "binary (\(size))"
         case .text, .json: return "\(SafeText.escaped(bytes.prefix(Self.maxInlineBytes)))… (\(size))"
         }
     }
 
-    /// The whole value: a tree of fields, pretty-printed JSON, text, or a hexadecimal dump.
+    /// The whole value: YAML, pretty-printed JSON, text, or a hexadecimal dump.
     package var lines: [String] {
         var output = DisplayLines()
         switch content {
@@ -91,13 +85,15 @@ package struct ValueDisplay {
         case .binary: output.add(binary: bytes[...])
         case .json(let json): json.write(to: &output)
         case .encrypted: output.add(summary)
-        case .protobuf(let object, let body):
-            output.add("apiVersion: " + object.apiVersion)
-            output.add("kind: " + object.kind)
-            if let message = ProtobufMessage(body) {
-                ProtobufTree.write(message, schema: object.schema, to: &output)
+        case .kubernetes(let metadata):
+            if let decoded {
+                YAMLWriter.write(decoded.tree, to: &output)
+            } else if metadata.isSecret, !options.showsSecrets {
+                output.add(summary + ", which cannot be decoded")
+            } else if SafeText.isText(bytes[...]) {
+                output.add(text: bytes[...])
             } else {
-                ProtobufTree.write(leaf: body, "raw", to: &output, depth: 0)
+                output.add(binary: bytes[...])
             }
         }
         return output.lines

@@ -7,13 +7,16 @@ struct ProtobufMessage {
         case bytes(ArraySlice<UInt8>)
     }
 
+    /// Bounds the memory, because two bytes make a field.
+    private static let maxFields = 500_000
+
     private(set) var fields: [(number: Int, value: Value)] = []
 
-    /// Returns nil unless all of the bytes are well-formed fields, and few enough to be displayed.
+    /// Returns nil unless all of the bytes are well-formed fields, and at most `maxFields`.
     init?(_ bytes: ArraySlice<UInt8>) {
         var rest = bytes
         while !rest.isEmpty {
-            guard fields.count < DisplayLines.maxLines, let tag = Self.readVarint(&rest), (1..<1 << 29).contains(tag >> 3),
+            guard fields.count < Self.maxFields, let tag = Self.readVarint(&rest), (1..<1 << 29).contains(tag >> 3),
                 let value = Self.readValue(wireType: tag & 7, &rest)
             else { return nil }
             fields.append((Int(tag >> 3), value))
@@ -29,6 +32,9 @@ struct ProtobufMessage {
     }
 
     func message(_ number: Int) -> ProtobufMessage? { bytes(number).flatMap(ProtobufMessage.init) }
+
+    /// A missing string is empty.
+    func text(_ number: Int) -> String { String(decoding: bytes(number) ?? [], as: UTF8.self) }
 
     private static func readValue(wireType: UInt64, _ rest: inout ArraySlice<UInt8>) -> Value? {
         switch wireType {
