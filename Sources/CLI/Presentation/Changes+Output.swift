@@ -51,24 +51,35 @@ extension KeyChange {
         return SafeText.escaped(user) + (client.isEmpty ? "" : " from " + address)
     }
 
-    /// One line with the time, index, revision, author, action, key and values. A diff follows if a value is long.
-    package var text: String {
-        let columns = [TimeText.precise(time), "index \(index)", "@\(revision)", author, action.name, KeyFormat.format(key)]
-        return Transition(from: before, to: after).text(heading: columns.joined(separator: "  "))
+    /// The time, index, revision, author, action and key.
+    package var heading: String {
+        [TimeText.precise(time), "index \(index)", "@\(revision)", author, action.name, KeyFormat.format(key)].joined(separator: "  ")
+    }
+
+    /// One line with the heading and the values. A diff follows if a value is long.
+    package var text: String { Transition(from: before, to: after).text(heading: heading) }
+
+    /// The output of `history`. The brief form has no values.
+    package func output(isJSON: Bool, isBrief: Bool) -> String {
+        guard isBrief else { return isJSON ? json.line : text }
+        return isJSON ? JSONValue(fields: headingFields).line : heading
     }
 
     package var json: JSONValue { JSONValue(fields: jsonFields(before: before)) }
 
     fileprivate func jsonFields(before: KeyState?) -> [JSONField] {
         func json(_ state: KeyState?) -> JSONValue { state.map { JSONValue(fields: $0.jsonFields(in: space)) } ?? .null }
+        return headingFields + [("before", json(before)), ("after", json(after))]
+    }
+
+    private var headingFields: [JSONField] {
         var fields: [JSONField] = [
             ("api", JSONValue(space.name)), ("index", JSONValue(index)), ("revision", JSONValue(revision)),
             ("time", TimeText.json(time)),
         ]
         if let user { fields += JSONValue.fields("user", bytes: user) }
         fields += [("client", .string(client)), ("action", JSONValue(action.name))]
-        fields += JSONValue.fields("key", bytes: key)
-        return fields + [("before", json(before)), ("after", json(after))]
+        return fields + JSONValue.fields("key", bytes: key)
     }
 }
 

@@ -31,11 +31,27 @@ struct HistoryCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Stop after this many changes; 0 shows all.", valueName: "count"))
     var limit: UInt = 0
 
+    @Flag(help: "Print one line for each change, without the values.")
+    var brief = false
+
+    @Option(help: ArgumentHelp("Show only these actions, such as put or delete,expire.", valueName: "names"))
+    var action: [String] = []
+
+    @Option(help: ArgumentHelp("Show only the changes of this user or client certificate; may be repeated.", valueName: "name"))
+    var by: [String] = []
+
+    @Option(help: ArgumentHelp("Leave out the keys with this prefix; may be repeated.", valueName: "prefix"))
+    var exclude: [String] = []
+
+    func validate() throws {
+        do { _ = try filter(.v3) } catch { throw ValidationError("--action: \(error)") }
+    }
+
     func run() throws {
         try target.read(.changes(from: since, to: until), common) { view in
             try view.requireHistory()
             let keys = selection(target.space { view.mentions(selection($0)) })
-            let (space, source) = (keys.space, view.changes)
+            let (space, source, filter) = (keys.space, view.changes, try filter(keys.space))
             let end = try until.map { try view.index(at: $0, in: space) } ?? view.lastIndex
             var (windows, start) = (source.windows.filter { $0.start.index <= end }, UInt64(0))
             // What is retained is printed even if the query reaches beyond it.
@@ -57,7 +73,8 @@ struct HistoryCommand: ParsableCommand {
             var count: UInt = 0
             for window in windows where count < maxCount && window.end.index > start {
                 try source.visitChanges(of: keys, after: max(start, window.start.index), upTo: min(end, window.end.index)) {
-                    Output.print(common.json ? $0.json.line : $0.text)
+                    guard filter.includes($0) else { return true }
+Output.print($0.output(isJSON: common.json, isBrief: brief))
                     count += 1
                     return count < maxCount
                 }
@@ -70,8 +87,13 @@ struct HistoryCommand: ParsableCommand {
                     "\(view.path) has no history: it is turned off, or no server has recorded any yet. Check --history-retention"
                 )
             }
-            if count == 0 { Output.standardError("No changes." + (prefix ? "" : " For the keys below it, add --prefix.")) }
+            let none = filter.isEmpty ? "No changes." : "No changes match the filters."
+if count == 0 { Output.standardError(none + (prefix ? "" : " For the keys below it, add --prefix.")) }
         }
+    }
+
+    private func filter(_ space: KeySpace) throws -> ChangeFilter {
+        try ChangeFilter(actions: action, users: by, excluded: exclude.map { space.keys(below: $0) })
     }
 
     private func selection(_ space: KeySpace) -> KeySelection {

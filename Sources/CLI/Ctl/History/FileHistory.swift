@@ -48,7 +48,10 @@ final class FileHistory: HistorySource {
         return try view.changes.position(at: min(view.index(at: moment, in: space), now.index))
     }
 
-    func require(after start: UInt64, upTo end: UInt64) throws { try windows.require(after: start, upTo: end) }
+    func require(after start: UInt64, upTo end: UInt64) throws {
+        guard max(start, end) <= now.index else { throw HistoryError.notYet(now) }
+        try view().changes.windows.require(after: start, upTo: end)
+    }
 
     func visitChanges(
         of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) async throws -> Bool

@@ -12,27 +12,37 @@ enum HistoryCommands {
         let isPrefix = invocation.flags.bool("prefix")
         let (keys, isJSON) = (try invocation.selectedKeys(isPrefix: isPrefix), try invocation.printsJSON())
         let (since, until) = (try invocation.moment("since"), try invocation.moment("until"))
+        let (filter, isBrief) = (try filter(invocation), invocation.flags.bool("brief"))
         let client = try await HistoryClient(invocation, space: keys.space)
         let end = if let until { try await client.position(at: until) } else { client.now }
         let (ranges, isComplete) = try await ranges(since: since, upTo: end, client)
         let limit = invocation.flags.int("limit") == 0 ? Int.max : Int(clamping: invocation.flags.int("limit"))
         var count = 0
         for (start, end) in ranges where count < limit {
-            try await client.visitChanges(of: keys, after: start, upTo: end, pageSize: limit - count) { changes in
-                let shown = changes.prefix(limit - count)
-                invocation.console.out(shown.map { (isJSON ? $0.json.line : $0.text) + "\n" }.joined())
+            let pageSize = filter.isEmpty ? limit - count : Int.max
+try await client.visitChanges(of: keys, after: start, upTo: end, pageSize: pageSize) { changes in
+                let shown = changes.filter(filter.includes).prefix(limit - count)
+                invocation.console.out(shown.map { $0.output(isJSON: isJSON, isBrief: isBrief) + "\n" }.joined())
                 count += shown.count
                 return count < limit
             }
         }
         let hint = isPrefix ? "" : " For the keys below it, add --prefix."
         let hasGap = since == nil && client.windows.count > 1
-        let none = hasGap ? "No changes were recorded, but the history has a gap." : "No changes."
+        let none = !filter.isEmpty ? "No changes match the filters." : hasGap ? "No changes were recorded, but the history has a gap." : "No changes."
         invocation.explainResult(isFiltered: client.isFiltered, isEmpty: count == 0 && isComplete, none + hint)
         guard isComplete else { throw client.notRetained() }
         if since == nil, client.windows.count > 1 || client.windows.first?.start.index != 0 {
             client.printProblems()
             invocation.console.errorLine("The retained history is \(client.windows.text).")
+        }
+    }
+
+    private static func filter(_ invocation: V3.Invocation) throws(CommandError) -> ChangeFilter {
+        let flags = invocation.flags
+        let excluded = flags.list("exclude").map { invocation.keys(named: $0, isPrefix: true) }
+        do { return try ChangeFilter(actions: flags.list("action"), users: flags.list("by"), excluded: excluded) } catch {
+            throw CommandError(v3: "--action: \(error)", status: CommandError.badUsage)
         }
     }
 

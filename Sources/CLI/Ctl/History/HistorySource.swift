@@ -1,5 +1,7 @@
+import FoundationEssentials
 import GoCompat
 import History
+import Presentation
 import Recovery
 
 /// The past of one key store, for `revert` and `kube`: the cluster's own history, or the files that `--source` names.
@@ -16,6 +18,7 @@ protocol HistorySource: AnyObject {
     func allWindows() async -> [RetainedWindow]
     /// Resolves a moment. A time after the last entry gives `now`.
     func position(at moment: Moment) async throws -> HistoryPosition
+    func isInFuture(_ moment: Moment) -> Bool
     /// Throws unless the source has every change after `start` and up to `end`.
     func require(after start: UInt64, upTo end: UInt64) async throws
     /// Passes the changes of the entries after `start` and up to `end` to `body`, page by page, until it returns false.
@@ -31,6 +34,11 @@ protocol HistorySource: AnyObject {
 
 extension HistorySource {
     func pause() {}
+
+    func isInFuture(_ moment: Moment) -> Bool {
+        guard case .time(let time) = moment, moment != .latest else { return false }
+        return time > max(now.time, Int64(Date().timeIntervalSince1970 * 1e9))
+    }
 
     /// Resolves the moment after which changes are listed, which may be before the first entry.
     func index(since moment: Moment) async throws -> UInt64 {

@@ -25,7 +25,11 @@ enum InspectCommands {
             Flag("prefix", kind: .bool, usage: "show all keys with this prefix"),
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "show the changes up to <when>"),
-            Flag("limit", kind: .int, usage: "stop after this many changes"), v2, consistency,
+            Flag("limit", kind: .int, usage: "stop after this many changes"),
+Flag("brief", kind: .bool, usage: "print one line for each change, without the values"),
+Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
+Flag("by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"),
+Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"), v2, consistency,
         ], action: .v3(HistoryCommands.history))
 
     private static let diff = Command(
@@ -89,7 +93,11 @@ extension V3.Invocation {
         guard arguments.count <= 1 else {
             throw CommandError(v3: "expected one key or prefix; quote a moment such as '10m ago'", status: CommandError.badUsage)
         }
-        let key = KeyFormat.parse(arguments.first ?? "")
+        return keys(named: arguments.first ?? "", isPrefix: isPrefix)
+    }
+
+    func keys(named name: String, isPrefix: Bool) -> KeySelection {
+        let key = KeyFormat.parse(name)
         guard keySpace == .v2 else { return isPrefix ? KeySelection(.v3, prefix: key) : KeySelection(.v3, KeyRange(key)) }
         let cleaned = GoText.cleaned(path: key)
         let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned

@@ -6,6 +6,7 @@ import SwiftProtobuf
 
 /// The cluster that `revert` and `kube` write to. Only the v3 API is used, so it may be etcd.
 struct TargetCluster {
+    static let deniedMessage = "etcdserver: permission denied"
     /// The default of `--max-txn-ops`.
     private static let maxKeysPerTransaction = 128
 
@@ -21,8 +22,13 @@ struct TargetCluster {
         V3RevertWriter(client, timeout: connection.queryTimeout, restoresExpired: restoresExpired)
     }
 
-    /// The present revision. An empty transaction is linearizable, and needs no permission.
-    func revision() async throws -> Int64 { try await client.call(.transaction).header.revision }
+    /// An empty transaction is linearizable, and needs no permission.
+    func status() async throws -> (clusterID: UInt64, revision: Int64) {
+        let header = try await client.call(.transaction).header
+        return (header.clusterID, header.revision)
+    }
+
+    func revision() async throws -> Int64 { try await status().revision }
 
     /// Returns the states of those keys that exist.
     ///

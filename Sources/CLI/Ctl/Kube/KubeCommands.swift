@@ -2,11 +2,13 @@ import GoCompat
 
 /// `etclitectl kube`: the history of a Kubernetes cluster, by object instead of by key.
 enum KubeCommands {
+    static let prefixFlag = Flag("etcd-prefix", kind: .string(default: "/registry"), usage: "the --etcd-prefix of kube-apiserver")
+
     static let command = Command(
         name: "kube", usage: "Shows the past of Kubernetes objects, and brings deleted ones back", argumentsUsage: "<subcommand>",
         flags: [
             Flag("namespace", "n", kind: .string(), usage: "the namespace of the objects"),
-            Flag("etcd-prefix", kind: .string(default: "/registry"), usage: "the --etcd-prefix of kube-apiserver"),
+prefixFlag,
         ] + V3.Invocation.sourceFlags,
         action: .group(subcommands))
 

@@ -15,9 +15,12 @@ final class RevertCommand {
 
             Keys that changed after --until are conflicts, and are left alone. The exit status is then 1, except with --dry-run.
             Keys whose lease is gone, or whose TTL has run out, are skipped, and so are the keys of locks and elections.
+
+            With --source, the changes are read from files, and the cluster may be etcd. A backup needs no --to: the keys that the
+            cluster lacks come back, and all other differences are conflicts.
             """,
         flags: [
-            Flag("to", kind: .string(), usage: "the moment to go back to (required)"),
+            Flag("to", kind: .string(), usage: "the moment to go back to (required, unless --source is a backup)"),
             Flag("until", kind: .string(), usage: "undo only the changes up to this moment (default: the moment of the preview)"),
             Flag("deleted-only", kind: .bool, usage: "only bring back keys that are absent now"),
             Flag("force", kind: .bool, usage: "also overwrite keys that changed after --until, and change the keys of locks"),
@@ -29,91 +32,64 @@ final class RevertCommand {
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
-        ], action: .v3(run))
+KubeCommands.prefixFlag,
+        ] + V3.Invocation.sourceFlags, action: .v3(run))
 
     private let invocation: V3.Invocation
-    private let history: HistoryClient
     private let pass: RevertPass
     private let to: HistoryPosition
     private let until: HistoryPosition
     /// Nil until the revert is confirmed, unless it continues an earlier one.
     private var plan: RevertPlan?
 
+    private var history: any HistorySource { pass.source.history }
     private var console: Console { invocation.console }
     private var flags: ParsedFlags { invocation.flags }
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         let command = try await RevertCommand(invocation)
-        let connection = command.history.connection
+        let connection = command.pass.cluster.connection
         switch command.history.space {
         case .v3:
-            try await command.run {
-                V3RevertWriter(
-                    connection.v3, timeout: connection.queryTimeout, restoresExpired: command.pass.options.restoresExpired)
-            }
+            let cluster = command.pass.cluster
+            try await command.requireMatch { try await !cluster.page(of: $0, limit: 1, withValues: false).found.isEmpty }
+            try await command.run { cluster.makeWriter(restoresExpired: command.pass.options.restoresExpired) }
         case .v2:
             let options = try GlobalOptions(
                 FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
             let client = ClusterClient(
                 endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http, options: options,
                 console: invocation.console, authorization: connection.authorization)
-            try await command.run { V2RevertWriter(client, timeout: connection.queryTimeout) { command.history.ttlNow } }
+            var writer = V2RevertWriter(client, timeout: connection.queryTimeout) { command.pass.source.ttlNow }
+            try await command.requireMatch { try await writer.exists($0.range.start) }
+            try await command.run { writer }
         }
     }
 
     private init(_ invocation: V3.Invocation) async throws {
-        let flags = invocation.flags
-        let (keys, until, forceUntil) = (
-            try Self.keys(invocation), try invocation.moment("until"), try invocation.moment("force-until")
-        )
-        guard let to = try invocation.moment("to") else {
-            throw CommandError(v3: "revert needs --to, such as --to '10m ago'", status: CommandError.badUsage)
-        }
-        let history = try await HistoryClient(invocation, space: keys.space)
-        let plan = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
-        let (start, end): (HistoryPosition, HistoryPosition)
-        if let plan {
-            (start, end) = (plan.header.to.position, plan.header.until.position)
-            guard plan.header.subject == RevertPlan.Subject(history, keys), to == .index(start.index), until == .index(end.index)
-            else {
-                throw CommandError(
-                    v3: "\(plan.path) is for another cluster, prefix, --to or --until; run the command as it was printed")
-            }
-        } else {
-            for (flag, moment) in [("to", to), ("until", until), ("force-until", forceUntil)]
-            where moment.map(history.isInFuture) == true {
-                throw CommandError(v3: "--\(flag) is in the future; check its date and time zone")
-            }
-            start = try await history.position(at: to)
-            end = if let until { try await history.position(at: until) } else { history.now }
-            guard start.index <= end.index else {
-                throw CommandError(v3: "--until is \(end.text), before --to at \(start.text); name a later --until")
-            }
-            try await history.require(after: start.index, upTo: history.now.index)
-        }
-        var options = RevertPlanner.Options(
-            lastOverwritableIndex: flags.bool("force") ? history.now.index : end.index,
-            isDeletedOnly: flags.bool("deleted-only"), restoresExpired: flags.bool("restore-expired"),
-            changesLocks: flags.bool("force") || forceUntil != nil)
-        if case .index(let index) = forceUntil, index <= history.now.index {
-            // The history may have lost it since the plan was saved.
-            options.lastOverwritableIndex = index
-        } else if let forceUntil {
-            options.lastOverwritableIndex = try await history.position(at: forceUntil).index
-        }
-        (self.invocation, self.history, self.to, self.until, self.plan) = (invocation, history, start, end, plan)
-        pass = RevertPass(source: RevertSource(history: history, keys: keys, to: start.index, until: end.index), options: options)
-        {
-            invocation.console.errorLine("Warning: " + $0)
+        let setup = try await RevertSetup(invocation)
+        (self.invocation, to, until, plan) = (invocation, setup.to, setup.until, setup.plan)
+        var warnings: Set<String> = []
+        pass = RevertPass(
+            source: setup.source, options: setup.options, cluster: TargetCluster(setup.connection),
+            kubernetesPrefix: invocation.flags.string("etcd-prefix")
+        ) { if warnings.insert($0).inserted { invocation.console.errorLine("Warning: " + $0) } }
+        if let present = setup.source.present, !setup.source.isBackup, present.revision != history.now.revision {
+            console.errorLine(
+                "The source ends at \(history.now.text), and the cluster is at revision \(present.revision). "
+                    + "Changes that the source lacks are not undone.")
         }
     }
 
-    private static func keys(_ invocation: V3.Invocation) throws(CommandError) -> KeySelection {
-        let flags = invocation.flags
-        guard flags.arguments.count == 1, !(flags.bool("exact") && flags.bool("prefix")) else {
-            throw CommandError(v3: "revert takes one prefix, or one key with --exact", status: CommandError.badUsage)
-        }
-        return try invocation.selectedKeys(isPrefix: !flags.bool("exact"))
+    /// Rejects a misspelt prefix, for which "nothing to write" would read as "nothing was lost".
+    private func requireMatch(_ exists: (KeySelection) async throws -> Bool) async throws {
+        guard plan == nil, try await !pass.source.hasAnyChange(), !history.isFiltered, try await !exists(pass.source.keys) else { return }
+        let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
+        let isLive = pass.source.present == nil
+        let past = isLive ? "its retained history" : pass.source.isBackup ? "the backup" : "the changes read from --source"
+        throw CommandError(
+            v3: "\(key) matches no \(history.space.name) key in the cluster or in \(past); check its spelling."
+                + (isLive && history.space == .v3 ? " For the v2 key tree, add --v2." : ""))
     }
 
     /// - Parameter makeWriter: Called for each pass, so that the second one checks the leases again.
@@ -133,6 +109,7 @@ final class RevertCommand {
         }
         let saved = if let plan { plan } else { try await RevertPlan.save(pass.source, to: to, until: until) }
         plan = saved
+        history.pause()
         console.errorLine("If this is interrupted, finish it with the same credentials and: \(resumeCommand)")
         writer = makeWriter()
         let report = RevertReport(isJSON ? .json : .result, print: console.out)
@@ -155,6 +132,10 @@ final class RevertCommand {
     }
 
     private func printUndoCommands(for revisions: [Int64]) async {
+        guard let history = pass.source.liveHistory else {
+            if let first = revisions.first, let last = revisions.last { console.line("Its writes lie in the revisions \(first) to \(last).") }
+            return
+        }
         guard let ranges = try? await UndoRanges.find(revisions, of: pass.source.keys, in: history) else {
             return console.line("The history does not show all of its writes, so there is no command for undoing it.")
         }
@@ -170,7 +151,7 @@ final class RevertCommand {
         var isNeeded = report[.conflict] + report[.tooLarge] > 0
         if !isNeeded, report[.expired] + report[.lock] > 0 {
             do {
-                try await history.refresh()
+                try await pass.source.liveHistory?.refresh()
                 try await history.require(after: to.index, upTo: history.now.index)
             } catch { isNeeded = true }
         }
@@ -180,13 +161,16 @@ final class RevertCommand {
     private func printPreview(_ writer: inout some RevertWriter, to print: @escaping (String) -> Void) async throws
         -> RevertReport
     {
-        print("Undoing the \(history.space.name) changes after \(to.text), up to \(until.text).\n")
+        print(
+            pass.source.isBackup
+                ? "Comparing the cluster with the backup of \(to.text).\n"
+                : "Undoing the \(history.space.name) changes after \(to.text), up to \(until.text).\n")
         let report = RevertReport(.preview, print: print)
         try await pass.preview(plan, &writer, report: report)
         print(
             (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ") + report.summary
                 + ".\n")
-        if report[.planned] == 0, report.summary.isEmpty, history.space == .v3 { print("For the v2 key tree, add --v2.\n") }
+        if report.summary.isEmpty, pass.source.liveHistory?.space == .v3 { print("For the v2 key tree, add --v2.\n") }
         if report[.expired] > 0 {
             print(
                 "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n")
@@ -224,8 +208,9 @@ final class RevertCommand {
         }
         guard report[.conflict] > 0 else { return }
         let force = commandLine(given("v2", "exact", "restore-expired") + ["--force"])
+        let hint = pass.source.present == nil ? "`etclitectl history` shows the later changes." : "The cluster differs from the source there."
         throw CommandError(
-            v3: "\(Self.count(report[.conflict], "conflict")) left alone. `etclitectl history` shows the later changes. "
+            v3: "\(Self.count(report[.conflict], "conflict")) left alone. \(hint) "
                 + "To preview overwriting them, run: \(force)")
     }
 
@@ -240,9 +225,9 @@ final class RevertCommand {
 
     /// The command with log indexes for all moments, so that a later run undoes the same changes and no others.
     private var resumeCommand: String {
-        let limit = pass.options.lastOverwritableIndex
+        let limit: Moment = pass.source.present == nil ? .index(pass.options.lastOverwritableIndex) : .revision(pass.options.lastOverwritableRevision)
         let options = given("v2", "exact", "deleted-only", "restore-expired")
-        return commandLine(options + (pass.options.changesLocks ? ["--force-until", "\(limit)"] : []))
+        return commandLine(options + (pass.options.changesLocks ? ["--force-until", limit.argument] : []))
     }
 
     private func given(_ names: String...) -> [String] { names.filter(flags.bool).map { "--" + $0 } }
@@ -252,9 +237,10 @@ final class RevertCommand {
     }
 
     private func commandLine(to: UInt64, until: UInt64, _ options: [String]) -> String {
-        let endpoints = history.connection.v3.endpoints.map(\.text).joined(separator: ",")
+        let named = ["source", "timeline", "etcd-prefix"].filter(flags.given.contains).flatMap { ["--" + $0, flags.string($0)] }
+        let endpoints = pass.cluster.client.endpoints.map(\.text).joined(separator: ",")
         let words =
-            ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to)", "--until", "\(until)"] + options
+            ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to)", "--until", "\(until)"] + named + options
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         return (words + (key.hasPrefix("-") ? ["--", key] : [key])).map(SafeText.shellQuoted).joined(separator: " ")
     }

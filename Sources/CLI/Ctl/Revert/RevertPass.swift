@@ -4,6 +4,9 @@ import History
 struct RevertPass {
     let source: RevertSource
     let options: RevertPlanner.Options
+    let cluster: TargetCluster
+    /// kube-apiserver's `--etcd-prefix`.
+    let kubernetesPrefix: String
     let warn: (String) -> Void
 
     /// Reports what a revert would do.
@@ -15,7 +18,7 @@ struct RevertPass {
     func write(_ plan: RevertPlan, _ writer: inout some RevertWriter, report: RevertReport) async throws {
         let previewed = source.history.now.index
         try await visitSteps(plan, &writer) { step, writer in
-            guard step.status == .planned else { return report.add(step, isExpected: step.laterChange?.index ?? 0 <= previewed) }
+            guard step.status == .planned else { return report.add(step, isExpected: step.laterChange.map { source.isPreviewed($0, previewIndex: previewed) } ?? true) }
             try await writer.write(step) { report.add($0) }
         }
         try await writer.finish { report.add($0) }
@@ -27,21 +30,24 @@ struct RevertPass {
         let lost = if let plan { plan.lostDirectories } else { try await source.lostDirectories() }
         if !lost.isComplete { warn("a parent directory that you may not read, if it is gone, is created again without its TTL") }
         var planner = RevertPlanner(options, lost: lost)
-        var hasWarned = false
+        var objects = RevertedObjects(prefix: kubernetesPrefix)
         func visit(_ page: RevertPage) async throws {
             var page = page
-            if let plan, try await !source.update(&page, since: plan.header.index), !hasWarned {
-                hasWarned = true
+            if let plan, try await !source.update(&page, since: plan.header.index) {
                 warn("the history no longer reaches back to the plan; a key that was created and deleted again since is restored")
             }
             let leases = try await writer.liveLeases(among: Set(page.undone.compactMap(\.before?.lease)).subtracting([0]))
             for undone in page.undone {
-                for step in planner.add(undone, later: page.later[undone.key], liveLeases: leases, now: source.history.ttlNow) {
-                    try await body(step, &writer)
+                for step in planner.add(undone, later: page.later[undone.key], liveLeases: leases, now: source.ttlNow) {
+if source.keys.space == .v3, objects.add(step) { continue }
+try await body(step, &writer)
                 }
             }
         }
         if let plan { try await plan.visitPages(in: source.keys.space, visit) } else { try await source.visitPages(visit) }
-        for step in planner.finish() { try await body(step, &writer) }
+        source.history.pause()
+        let warning = try await objects.terminationWarning(in: cluster)
+        for step in planner.finish() + objects.orderedSteps { try await body(step, &writer) }
+        if let warning { warn(warning) }
     }
 }

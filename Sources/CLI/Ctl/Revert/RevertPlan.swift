@@ -15,6 +15,8 @@ final class RevertPlan {
         let api: UInt8
         let key: Data
         let rangeEnd: Data
+        /// Whether the log indexes are those of `--source`.
+        let isFromFiles: Bool
     }
 
     struct Header: Codable {
@@ -67,7 +69,7 @@ final class RevertPlan {
     static func save(_ source: RevertSource, to: HistoryPosition, until: HistoryPosition) async throws -> RevertPlan {
         let lost = try await source.lostDirectories()
         let header = Header(
-            subject: Subject(source.history, source.keys), to: Inspect.Position(to), until: Inspect.Position(until),
+            subject: Subject(source), to: Inspect.Position(to), until: Inspect.Position(until),
             index: source.history.now.index,
             expirations: Dictionary(uniqueKeysWithValues: lost.expirations.map { (Data($0), $1) }),
             hasAllDirectories: lost.isComplete)
@@ -126,9 +128,10 @@ final class RevertPlan {
 }
 
 extension RevertPlan.Subject {
-    init(_ history: HistoryClient, _ keys: KeySelection) {
+    init(_ source: RevertSource) {
         self.init(
-            cluster: history.members.first?.status.origin.cluster ?? 0, api: keys.space.rawValue, key: Data(keys.range.start),
-            rangeEnd: Data(keys.range.rangeEnd))
+            cluster: source.present?.clusterID ?? source.liveHistory?.members.first?.status.origin.cluster ?? 0,
+            api: source.keys.space.rawValue, key: Data(source.keys.range.start), rangeEnd: Data(source.keys.range.rangeEnd),
+            isFromFiles: source.present != nil)
     }
 }

@@ -13,6 +13,12 @@ struct RevertPlanner {
         /// Whether a key whose lease or TTL has ended is restored without it, instead of being skipped.
         var restoresExpired = false
         var changesLocks = false
+        /// Like `lastOverwritableIndex`, for the changes that `PresentStates` finds, which have no log index.
+        var lastOverwritableRevision: Int64 = 0
+
+        func mayOverwrite(_ change: KeyChange) -> Bool {
+            change.index == 0 ? change.revision <= lastOverwritableRevision : change.index <= lastOverwritableIndex
+        }
     }
 
     private let options: Options
@@ -86,7 +92,7 @@ struct RevertPlanner {
         if hasExpired, !options.restoresExpired { return step.with(.expired) }
         if isLock, !options.changesLocks { return step.with(.lock) }
         if options.isDeletedOnly, current != nil { return step.with(.conflict) }
-        if let later, later.index > options.lastOverwritableIndex, !isHalfReplaced(undone, later) {
+        if let later, !options.mayOverwrite(later), !isHalfReplaced(undone, later) {
             return step.with(.conflict)
         }
         return step

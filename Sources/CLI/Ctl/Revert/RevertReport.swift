@@ -52,7 +52,10 @@ extension RevertStep {
 
     fileprivate var text: String {
         let transition = Transition(from: current, to: target).summary
-        let later = laterChange.map { "\($0.action.name) by \($0.author) at \(TimeText.seconds($0.time)), index \($0.index)" }
+        let later = laterChange.map { change in
+            guard change.index != 0 else { return change.after == nil ? "delete" : "put at revision \(change.revision)" }
+            return "\(change.action.name) by \(change.author) at \(TimeText.seconds(change.time)), index \(change.index)"
+        }
         let (label, detail): (String, String)
         switch status {
         case .planned, .written, .alreadyReverted:

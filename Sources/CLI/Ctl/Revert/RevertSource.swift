@@ -12,18 +12,51 @@ struct RevertPage {
 
 /// Reads the keys that changed after `--to` and up to `--until` from the history, a page at a time.
 ///
-/// The history also gives each key's present state, so the cost depends on the changed keys and not on the size of the store.
+/// The cluster's own history also gives each key's present state, so the cost depends on the changed keys and not on the size of the store.
 struct RevertSource {
-    let history: HistoryClient
+    let history: any HistorySource
     let keys: KeySelection
     let to: UInt64
     let until: UInt64
+    /// Set if `history` is not the cluster's own.
+    var present: PresentStates?
+
+    var liveHistory: HistoryClient? { history as? HistoryClient }
+    var isBackup: Bool { history is BackupHistory }
+    /// The cluster's TTL clock in nanoseconds. Only v2 needs it, which is never read from files.
+    var ttlNow: Int64 { liveHistory?.ttlNow ?? 0 }
+
+    /// Whether the history has a change of a selected key, at any moment.
+    func hasAnyChange() async throws -> Bool {
+        func hasChange(after start: UInt64, upTo end: UInt64) async throws -> Bool {
+            let page = try await history.differences(of: keys, after: start, upTo: end, pageSize: 1)
+            return !page.differences.isEmpty || page.next != nil
+        }
+        if try await hasChange(after: to, upTo: until) { return true }
+        for window in await history.allWindows() where try await hasChange(after: window.start.index, upTo: window.end.index) {
+            return true
+        }
+        return false
+    }
+
+    /// Whether the preview already showed this later change.
+    func isPreviewed(_ change: KeyChange, previewIndex: UInt64) -> Bool {
+        present.map { change.revision <= $0.revision } ?? (change.index <= previewIndex)
+    }
 
     /// Visits the pages as of `history.now`.
     func visitPages(_ body: (RevertPage) async throws -> Void) async throws {
         try await history.visitDifferences(of: keys, after: to, upTo: until) { differences in
             var page = RevertPage(undone: differences.filter { !$0.isUnchanged })
-            try await addChanges(after: until, to: &page)
+            if let present {
+                // Only the files can show that a key was created and deleted again.
+                for window in await history.allWindows() where window.end.index > until {
+                    try await addChanges(after: max(until, window.start.index), upTo: window.end.index, to: &page)
+                }
+                try await present.addChanges(to: &page, isAllNewer: isBackup)
+            } else {
+                try await addChanges(after: until, upTo: history.now.index, to: &page)
+            }
             try await body(page)
         }
     }
@@ -31,19 +64,23 @@ struct RevertSource {
     /// Adds the changes since `index`, as far as they are retained. Returns false if some are not, so that only the guards of the
     /// writes find them. The guard "absent" also holds for a key that was created and deleted again.
     func update(_ page: inout RevertPage, since index: UInt64) async throws -> Bool {
+        guard let history = liveHistory else {
+            try await present?.addChanges(to: &page, isAllNewer: isBackup)
+            return true
+        }
         try await history.refresh()
         if history.windows.last?.contains(index) != true { await history.askAllMembers() }
         let start = max(index, history.windows.last?.start.index ?? 0)
-        do { try await addChanges(after: start, to: &page) } catch HistoryError.notRetained { return false }
+        do { try await addChanges(after: start, upTo: history.now.index, to: &page) } catch HistoryError.notRetained { return false }
         return start == index
     }
 
-    private func addChanges(after start: UInt64, to page: inout RevertPage) async throws {
+    private func addChanges(after start: UInt64, upTo end: UInt64, to page: inout RevertPage) async throws {
         guard let first = page.undone.first, let last = page.undone.last else { return }
         var range = keys.resuming(at: first.key)
         range.range.end = .before(last.key + [0])
         let byKey = Dictionary(page.undone.map { ($0.key, $0) }) { first, _ in first }
-        try await history.visitDifferences(of: range, after: start, upTo: history.now.index) { differences in
+        try await history.visitDifferences(of: range, after: start, upTo: end) { differences in
             for later in differences {
                 if let undone = byKey[later.key] { page.later[later.key] = try await completed(later.last, for: undone) }
             }

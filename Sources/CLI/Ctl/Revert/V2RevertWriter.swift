@@ -27,6 +27,8 @@ struct V2RevertWriter: RevertWriter {
         report(step.with(isWritten ? .written : try await isReverted(step) ? .alreadyReverted : .conflict))
     }
 
+    mutating func exists(_ path: [UInt8]) async throws -> Bool { try await read(path) != nil }
+
     /// Returns false if a guard failed.
     private mutating func write(_ step: RevertStep) async throws -> Bool {
         var condition = ["prevExist": "false"]

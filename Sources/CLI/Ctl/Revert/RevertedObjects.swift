@@ -1,0 +1,44 @@
+import History
+import Kubernetes
+import Presentation
+
+/// The Kubernetes objects that a revert writes. They are held in memory until the last key, because their order is not that of
+/// their keys.
+struct RevertedObjects {
+    private static let maxNamedKeys = 5
+
+    /// kube-apiserver's `--etcd-prefix`.
+    private let prefix: String
+    private var steps: [RevertStep] = []
+    private var nodes: [ObjectNode] = []
+
+    init(prefix: String) { self.prefix = prefix }
+
+    var orderedSteps: [RevertStep] { WriteOrder(nodes).positions.map { steps[$0] } }
+
+    /// Returns false if the step writes no Kubernetes object.
+    mutating func add(_ step: RevertStep) -> Bool {
+        guard step.status == .planned, let value = step.target?.value, let key = ObjectKey(step.key, prefix: prefix) else { return false }
+        let node = ObjectNode(key, value: value)
+        guard node.metadata != nil || StoredValue.isEncrypted(value) else { return false }
+        steps.append(step)
+        nodes.append(node)
+        return true
+    }
+
+    /// Names the objects that will be terminating after the revert: those that it writes, and their namespaces and CRDs.
+    func terminationWarning(in cluster: TargetCluster) async throws -> String? {
+        var keys = zip(steps, nodes).filter { $1.isTerminating }.map(\.0.key)
+        let containers = Set(nodes.flatMap(\.key.containers)).subtracting(nodes.map(\.key)).map { $0.bytes(prefix: prefix) }
+        do {
+            keys += try await cluster.states(of: containers).filter { ObjectMetadata($1.value)?.deletionTimestamp != nil }.keys
+        } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {
+            // A revert needs permissions only for its own keys.
+        }
+        guard !keys.isEmpty else { return nil }
+        let names = keys.map { KeyFormat.format($0) }.sorted().prefix(Self.maxNamedKeys).joined(separator: ", ")
+        let more = keys.count > Self.maxNamedKeys ? " and \(keys.count - Self.maxNamedKeys) more" : ""
+        return "\(names)\(more) will have a deletionTimestamp. Kubernetes deletes such objects again, with their contents and "
+            + "dependents; use `etclitectl kube undelete` instead"
+    }
+}
