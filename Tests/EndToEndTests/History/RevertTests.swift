@@ -88,7 +88,7 @@ struct RevertTests {
     @Test func deletedOnlyAndExactNarrowTheRevert() throws {
         let store = try RevertFixture()
         let to = try makeMistake(store).to
-        #expect(try store.revert("/app/", "--exact", "--to", to, "--yes").text.contains("Nothing to write"))
+        #expect(try store.revert("/app/", "--exact", "--to", to, "--yes").text.contains("matches no v3 key"))
         #expect(try store.revert("/app/", "--deleted-only", "--to", to, "--yes").succeeded)
         #expect(try store.values() == original.merging(["/app/b": "wrong", "/app/d": "wrong"]) { $1 })
         #expect(try store.revert("/app/b", "--exact", "--to", to, "--yes").succeeded)

@@ -1,0 +1,33 @@
+import Foundation
+import Testing
+
+@Suite("The filters and the brief form of history", .blocking)
+struct HistoryFilterTests {
+    @Test func bothToolsFilterBeforeTheLimitAndPrintNoValues() throws {
+        let store = try RevertFixture(flags: ["--bcrypt-cost", "4"])
+        try store.put(["/leases/x": "secret"])
+        try store.put(["/a": "secret"])
+        try store.delete("/leases/x")
+        try store.ctl("user", "add", "root:r")
+        try store.ctl("user", "grant-role", "root", "root")
+        try store.ctl("auth", "enable")
+        try store.ctl("del", "/a", "--user", "root:r")
+        let live = ["--endpoints", "127.0.0.1:\(store.server.port)", "--user", "root:r", "--command-timeout", "60s"]
+        for (program, source) in [(Program.client, live), (Program.offlineTool, [store.server.directory])] {
+            func run(_ flags: String) throws -> Run {
+                try Run(program, ["history"] + source + ["/", "--prefix", "--brief"] + flags.components(separatedBy: " "))
+            }
+            func changes(_ flags: String) throws -> [String] {
+                try run(flags).text.split(separator: "\n").filter { $0.contains("  index ") }
+                    .map { $0.split(separator: " ").suffix(2).joined(separator: " ") }
+            }
+            #expect(try changes("--action delete,expire --limit 1") == ["delete /leases/x"])
+            #expect(try changes("--exclude /events/ --exclude /leases/") == ["put /a", "delete /a"])
+            #expect(try changes("--by root") == ["delete /a"])
+            #expect(try run("--by root --action put").text.contains("No changes match the filters"))
+            #expect(try run("--action remove").text.contains("is not an action"))
+            let json = try run("--json").text
+            #expect(json.contains(#""key":"/a"}"#) && !json.contains("secret"), "\(json)")
+        }
+    }
+}

@@ -1,0 +1,80 @@
+import Foundation
+import Testing
+
+@Suite("Kubernetes objects in kube get, kube history and revert", .blocking)
+struct PastObjectTests {
+    private let terminating = #","deletionTimestamp":"2026-01-01T00:00:00Z""#
+
+    private func object(_ kind: String, _ name: String, metadata: String = "", _ rest: String = "") -> String {
+        #"{"apiVersion":"v1","kind":"\#(kind)","metadata":{"name":"\#(name)","uid":"uid-\#(name)"\#(metadata)}\#(rest)}"#
+    }
+
+    private func kube(_ store: RevertFixture, _ line: String, _ more: [String] = []) throws -> Run {
+        let connection = ["--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s"]
+        return try Run(Program.client, connection + ["kube"] + line.components(separatedBy: " ") + more)
+    }
+
+    @Test func getAndHistoryShowThePastFromEverySource() throws {
+        let files = try TestDirectory()
+        let store = try RevertFixture(flags: ["--archive-dir", files("archive"), "--archive-interval", "1s"])
+        let key = "/registry/deployments/shop/web"
+        func web(_ replicas: Int) -> String { object("Deployment", "web", #","spec":{"replicas":\#(replicas)},"status":{"ready":1}"#) }
+        func manifest(_ replicas: Int) -> String {
+            "apiVersion: v1\nkind: Deployment\nmetadata:\n  name: web\nspec:\n  replicas: \(replicas)\n"
+        }
+        try store.put([key: web(2), "/registry/namespaces/shop": object("Namespace", "shop")])
+        try store.ctl("snapshot", "save", files("backup"))
+        try store.put([key: web(5)])
+        let last = try store.index()
+        try store.delete(key)
+        try store.ctl("compaction", "4")
+        try store.v2.awaitArchived()
+        for source in [[], ["--source", store.server.directory], ["--source", files("archive")]] {
+            if !source.isEmpty, source[1] == files("archive") { try store.server.stop() }
+            #expect(try kube(store, "get deployment web -n shop --at @2 -o yaml", source).text.hasSuffix(manifest(2)))
+            #expect(try kube(store, "get ns shop --at @3 -o json --full", source).text.contains(#""uid": "uid-shop""#))
+            let gone = try kube(store, "get deployment web -n shop", source)
+            #expect(gone.termination == .exit(1) && gone.text.contains("kube history"), "\(gone.text)")
+            let history = try kube(store, "history deploy/web -n shop", source).text
+            #expect(history.contains("~ spec.replicas: 2 -> 5") && history.contains("--at \(last)"), "\(history)")
+            #expect(try kube(store, "history deployment typo -n shop", source).termination == .exit(1))
+        }
+        let backup = ["--source", files("backup")]
+        #expect(try kube(store, "get deployment web -n shop", backup).text.hasSuffix(manifest(2)))
+        #expect(try kube(store, "history deployment web -n shop", backup).text.contains("a backup has no history"))
+    }
+
+    @Test func secretDataIsHiddenUnlessAskedFor() throws {
+        let store = try RevertFixture()
+        for value in ["b2xkb2xk", "bmV3bmV3"] {
+            try store.put(["/k3s/secrets/default/db": object("Secret", "db", #","data":{"password":"\#(value)"}"#)])
+        }
+        for command in ["get", "get -o json", "history", "history -o json"] {
+            let line = command + " secret db --etcd-prefix /k3s"
+            let hidden = try kube(store, line)
+            #expect(hidden.succeeded && hidden.text.contains("password") && !hidden.text.contains("bmV3bmV3"), "\(hidden.text)")
+            #expect(try kube(store, line + " --show-secrets").text.contains("bmV3bmV3"))
+        }
+        try store.put(["/registry/secrets/default/db": "k8s:enc:aescbc:v1:key1:bytes"])
+        let encrypted = try kube(store, "get secret db")
+        #expect(encrypted.termination == .exit(1) && encrypted.text.contains("encrypted at rest"), "\(encrypted.text)")
+    }
+
+    @Test func revertWritesOwnersFirstAndWarnsOfADeletionTimestamp() throws {
+        let store = try RevertFixture(flags: ["--max-txn-ops", "1"])
+        let ordered = [
+            ("/registry/namespaces/shop", object("Namespace", "shop", metadata: terminating)),
+            ("/registry/zoo.example.com/databases/shop/db", object("Database", "db")),
+            ("/registry/configmaps/shop/b", object("ConfigMap", "b", metadata: #","ownerReferences":[{"uid":"uid-db"}]"#)),
+            ("/registry/configmaps/shop/a", "k8s:enc:aescbc:v1:key1:bytes"),
+        ]
+        try store.put(Dictionary(uniqueKeysWithValues: ordered), batch: 1)
+        let to = try store.index()
+        try store.ctl("del", "--prefix", "/registry/")
+        let (deleted, warning) = (try store.index(), "/registry/namespaces/shop will have a deletionTimestamp")
+        #expect(try store.revert("/registry/", "--to", to, "--yes").text.contains(warning))
+        #expect(try store.inspect("history", "/", "--prefix", "--since", deleted).objects.map { $0["key"] as? String } == ordered.map(\.0))
+        try store.delete(ordered[2].0)
+        #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains(warning))
+    }
+}
