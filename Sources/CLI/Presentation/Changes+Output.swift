@@ -72,7 +72,7 @@ extension KeyChange {
         return headingFields + [("before", json(before)), ("after", json(after))]
     }
 
-    private var headingFields: [JSONField] {
+    var headingFields: [JSONField] {
         var fields: [JSONField] = [
             ("api", JSONValue(space.name)), ("index", JSONValue(index)), ("revision", JSONValue(revision)),
             ("time", TimeText.json(time)),

@@ -44,6 +44,50 @@ struct PastObjectTests {
         #expect(try kube(store, "history deployment web -n shop", backup).text.contains("a backup has no history"))
     }
 
+    @Test func customKindIsResolvedByADeletedCRDAndAnAmbiguousOneIsRejected() throws {
+        let store = try RevertFixture()
+        let crds = "/registry/apiextensions.k8s.io/customresourcedefinitions/"
+        for (group, short) in [("a.io", "db"), ("b.io", "other")] {
+            let names = #"{"plural":"databases","kind":"Database","shortNames":["\#(short)"]}"#
+            let spec = #","spec":{"group":"\#(group)","scope":"Namespaced","names":\#(names)}"#
+            try store.put([crds + "databases." + group: object("CustomResourceDefinition", "databases." + group, spec)])
+        }
+        try store.put(["/registry/a.io/databases/default/main": object("Database", "main")])
+        try store.delete(crds + "databases.a.io")
+        for name in ["db main", "Database.a.io/main", "databases.a.io main", "crd databases.a.io -n ignored"] {
+            #expect(try kube(store, "get --at @4 " + name).succeeded, "\(name)")
+        }
+        #expect(try kube(store, "history database main").text.contains("name one of databases.a.io, databases.b.io"))
+    }
+
+    @Test(.enabled(if: ControlPlane.isAvailable, "needs kube-apiserver"))
+    func kubectlAppliesThePastOfChangedAndOfDeletedObjects() throws {
+        let store = try RevertFixture()
+        let kubernetes = try ControlPlane(in: store.testDir, store: [store.server.port])
+        @discardableResult func kubectl(_ line: String) throws -> String {
+            let run = try kubernetes.kubectl(line.components(separatedBy: " "))
+            guard run.succeeded else { throw Failure("kubectl \(line): \(run.text)") }
+            return run.text
+        }
+        try kubectl("create namespace shop")
+        for line in ["deployment a --image=old", "job a --image=old", "service clusterip a --tcp=80", "secret generic a --from-literal=k=v"] {
+            try kubectl("create -n shop " + line)
+        }
+        func contents() throws -> String {
+            try kubectl("get -n shop deploy/a job/a svc/a secret/a -o jsonpath={..image}{..clusterIP}{..data}")
+        }
+        let (index, before) = (try store.index(), try contents())
+        try kubectl("set image -n shop deploy/a old=new")
+        #expect(try kube(store, "history deployment a -n shop").text.contains("image: old -> new"))
+        let manifests = try ["deploy", "job", "svc", "secret"].map { try kube(store, "get \($0) a -n shop --show-secrets --at \(index)").text }
+        try Files.write(Array(manifests.joined(separator: "---\n").utf8), to: store.testDir("past.yaml"))
+        for isDeleted in [false, true] {
+            if isDeleted { try kubectl("delete -f " + store.testDir("past.yaml")) }
+            try kubectl("apply -f " + store.testDir("past.yaml"))
+            #expect(try contents() == before)
+        }
+    }
+
     @Test func secretDataIsHiddenUnlessAskedFor() throws {
         let store = try RevertFixture()
         for value in ["b2xkb2xk", "bmV3bmV3"] {

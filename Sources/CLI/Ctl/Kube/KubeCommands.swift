@@ -12,5 +12,5 @@ prefixFlag,
         ] + V3.Invocation.sourceFlags,
         action: .group(subcommands))
 
-    private static let subcommands: [Command] = []
+    private static let subcommands: [Command] = [ObjectCommands.get, ObjectCommands.history, ]
 }

@@ -18,6 +18,8 @@ struct Command: Sendable {
     var flags: [Flag] = []
     /// See `FlagParser.parseAnywhere`.
     var operandsBeforeRest = Int.max
+    /// Whether the text output is YAML, which `--write-out` may then name.
+    var printsYAML = false
     let action: Action
 
     var isSupported: Bool { if case .unsupported = action { false } else { true } }

@@ -77,7 +77,7 @@ extension V3 {
         private static let defaultEndpoint = "127.0.0.1:2379"
 
         /// - Parameter parsed: The flags, which take precedence over environment variables.
-        init(_ parsed: ParsedFlags, environment: [String: String]) throws(CommandError) {
+        init(_ parsed: ParsedFlags, environment: [String: String], acceptsYAML: Bool = false) throws(CommandError) {
             var flags = parsed
             for flag in Self.flags {
                 guard let name = flag.names.first, !parsed.given.contains(name) else { continue }
@@ -103,7 +103,8 @@ extension V3 {
             discoveryDomain = text("discovery-srv")
             discoveryName = flags.string("discovery-srv-name")
             isInsecureDiscoveryAllowed = flags.bool("insecure-discovery")
-            guard let format = Printer.Format(rawValue: flags.string("write-out")) else {
+            let formatName = flags.string("write-out")
+            guard let format = acceptsYAML && formatName == "yaml" ? .simple : Printer.Format(rawValue: formatName) else {
                 throw CommandError(v3: "unsupported output format", status: CommandError.badFeature)
             }
             self.format = format

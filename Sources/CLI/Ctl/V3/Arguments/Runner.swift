@@ -45,7 +45,7 @@ extension V3 {
             if parsed.flags.bool("help") { return context.console.out(page) }
             switch command.action {
             case .v3(let body):
-                let options = try Options(parsed.flags, environment: context.environment)
+                let options = try Options(parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
                 do {
                     try await body(Invocation(words: parsed, options: options, context: context))
                 } catch let failure as CallError {

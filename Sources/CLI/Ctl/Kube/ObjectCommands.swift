@@ -1,0 +1,122 @@
+import GoCompat
+import History
+import Kubernetes
+import MVCC
+import Presentation
+import Recovery
+
+/// `etclitectl kube get` and `kube history`. See "The past of a Kubernetes object" in docs/history.md.
+enum ObjectCommands {
+    private static let displayFlags = [
+        Flag("show-secrets", kind: .bool, usage: "show the data of Secrets"),
+        Flag("show-managed-fields", kind: .bool, usage: "show metadata.managedFields"),
+    ]
+    private static let spellingHint = "check the name and --namespace, and give a custom kind as PLURAL.GROUP"
+
+    static let get = Command(
+        name: "get", usage: "Prints an object as it was at a moment", argumentsUsage: "[options] <kind> <name>",
+        description: """
+            Prints YAML (-o yaml, the default) or JSON (-o json) that kubectl can apply.
+
+            <when> is \(Moment.syntax).
+            """,
+        flags: [
+            Flag("at", kind: .string(), usage: "print the object at <when>, instead of its last state"),
+            Flag("full", kind: .bool, usage: "keep the status, the owners, and the metadata that the server sets"),
+        ] + displayFlags, printsYAML: true, action: .v3(printObject))
+
+    static let history = Command(
+        name: "history", usage: "Shows the changes of an object, by field", argumentsUsage: "[options] <kind> <name>",
+        description: """
+            Prints the changes oldest first. With -o json, one object per line.
+
+            <when> is \(Moment.syntax).
+            """,
+        flags: [
+            Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
+            Flag("until", kind: .string(), usage: "show the changes up to <when>"),
+        ] + displayFlags, action: .v3(printHistory))
+
+    private static func options(_ flags: ParsedFlags) -> KubernetesObject.Options {
+        KubernetesObject.Options(showsSecrets: flags.bool("show-secrets"), showsManagedFields: flags.bool("show-managed-fields"))
+    }
+
+    // MARK: get
+
+    @Sendable private static func printObject(_ invocation: V3.Invocation) async throws {
+        let (flags, isJSON) = (invocation.flags, try invocation.printsJSON())
+        let (key, state) = try await read(invocation, at: invocation.moment("at"))
+        let name = KeyFormat.format(key)
+        guard let state else {
+            throw CommandError(
+                v3: "\(name) does not exist at that moment. `etclitectl kube history` shows when it did, for --at; or \(spellingHint)")
+        }
+        guard let object = KubernetesObject(state.value, modRevision: state.modified, options: options(flags)) else {
+            let problem = StoredValue.isEncrypted(state.value) ? "is encrypted at rest" : "cannot be decoded"
+            throw CommandError(v3: "\(name) \(problem); `etclitectl kube undelete` and `revert` restore it byte for byte")
+        }
+        if object.hidesSecrets { invocation.console.errorLine("The Secret's data is hidden. To apply it, add --show-secrets.") }
+        let tree = flags.bool("full") ? object.tree : object.manifest
+        invocation.console.line(isJSON ? tree.indented : tree.yaml)
+    }
+
+    private static func read(_ invocation: V3.Invocation, at moment: Moment?) async throws -> (key: [UInt8], state: KeyState?) {
+        let prefix = invocation.flags.string("etcd-prefix")
+        if let files = try invocation.fileHistory(scope: .keys(at: moment)) {
+            let key = try await invocation.objectKey(history: files, cluster: nil).bytes(prefix: prefix)
+            let position = try files.position(at: moment ?? .latest)
+            invocation.console.errorLine("As of \(position.text) of the source.")
+            return (key, try files.page(of: KeySelection(.v3, KeyRange(key)), at: position.index).found.first?.state)
+        }
+        let cluster = try await TargetCluster(invocation)
+        let history = moment == nil ? nil : try await HistoryClient(cluster.connection, space: .v3, console: invocation.console)
+        let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(prefix: prefix)
+        let present = try await cluster.states(of: [key])[key]
+        guard let history, let moment else { return (key, present) }
+        let index = try await history.position(at: moment).index
+        // `index` is not after the read, and the history now reaches past the read. Without a change in between, the states are equal.
+        try await history.refresh()
+        let end = await history.allWindows().first { $0.contains(index) }?.end.index ?? history.now.index
+        let later = try await history.differences(of: KeySelection(.v3, KeyRange(key)), after: index, upTo: end)
+        if let difference = later.differences.first { return (key, difference.before) }
+        try await history.require(after: index, upTo: history.now.index)
+        return (key, present)
+    }
+
+    // MARK: history
+
+    @Sendable private static func printHistory(_ invocation: V3.Invocation) async throws {
+        let (isJSON, options, console) = (try invocation.printsJSON(), options(invocation.flags), invocation.console)
+        let (since, until) = (try invocation.moment("since"), try invocation.moment("until"))
+        let files = try invocation.fileHistory(scope: .changes(from: since, to: until))
+        guard files?.isBackup != true else {
+            throw CommandError(v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
+        }
+        let cluster = files == nil ? try await TargetCluster(invocation) : nil
+        let history: any HistorySource = if let files { files } else { try await invocation.historySource(target: cluster) }
+        let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(prefix: invocation.flags.string("etcd-prefix"))
+        let start = if let since { try await history.index(since: since) } else { UInt64(0) }
+        let end = if let until { try await history.position(at: until).index } else { history.now.index }
+        guard start <= end else { throw CommandError(v3: "--since is later than --until; exchange them") }
+        let (windows, selection) = (await history.allWindows(), KeySelection(.v3, KeyRange(key)))
+        var count = 0
+        for window in windows where window.end.index > start && window.start.index < end {
+            try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index)) { changes in
+                for change in changes { console.line(isJSON ? change.objectJSON(options).line : change.objectText(options)) }
+                count += changes.count
+                return true
+            }
+        }
+        if since != nil {
+            try await history.require(after: start, upTo: end)
+        } else if windows.count > 1 || windows.first?.start.index != 0 {
+            console.errorLine("The retained history is \(windows.text).")
+        }
+        guard count == 0 else { return }
+        let present = try await cluster?.page(of: selection) ?? (try? files?.page(of: selection, at: end))
+        guard present?.found.isEmpty != true else {
+            throw CommandError(v3: "\(KeyFormat.format(key)) neither exists nor changed in that time; \(spellingHint)")
+        }
+        console.errorLine("No changes of \(KeyFormat.format(key)).")
+    }
+}

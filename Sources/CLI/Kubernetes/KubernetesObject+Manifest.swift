@@ -1,0 +1,29 @@
+import GoCompat
+
+extension KubernetesObject {
+    /// `ownerReferences` is among them because the garbage collector deletes an object whose owner is gone.
+    private static let serverMetadata = [
+        "uid", "resourceVersion", "generation", "selfLink", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
+        "ownerReferences",
+    ]
+
+    /// The object without the fields that tie it to one incarnation, so that `kubectl apply` can create or update it.
+    package var manifest: JSONValue {
+        var paths = [["status"]] + Self.serverMetadata.map { ["metadata", $0] }
+        // kube-apiserver derives these from the UID, and rejects a new Job that has others.
+        if metadata.apiVersion == "batch/v1", metadata.kind == "Job", tree.member("spec", "manualSelector") != .bool(true) {
+            paths.append(["spec", "selector"])
+            for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
+                paths += [["metadata", "labels", label], ["spec", "template", "metadata", "labels", label]]
+            }
+        }
+        return paths.reduce(tree) { $0.removing(path: $1[...]) }.sortedByName
+    }
+}
+
+extension JSONValue {
+    fileprivate func removing(path: ArraySlice<String>) -> JSONValue {
+        guard let name = path.first else { return self }
+        return setting(name, to: path.count == 1 ? nil : member(name)?.removing(path: path.dropFirst()))
+    }
+}
