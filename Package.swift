@@ -183,7 +183,7 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-            "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Presentation", protobuf, subprocess,
+            "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Kubernetes", "Presentation", protobuf, subprocess,
         ]
             + nio),
     .target(

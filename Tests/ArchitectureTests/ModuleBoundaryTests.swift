@@ -72,7 +72,7 @@ private enum Boundaries {
             ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
-                "V2Store", "Manual", "InspectProto", "GRPCTransport",
+                "V2Store", "Manual", "InspectProto", "GRPCTransport", "HistoryStore", "Kubernetes",
             ],
             "Manual": [], "Kubernetes": [], "Presentation": ["History", "Kubernetes", "MVCC"],
             "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],

@@ -3,7 +3,8 @@ import GoCompat
 extension KubernetesObject {
     /// `ownerReferences` is among them because the garbage collector deletes an object whose owner is gone.
     private static let serverMetadata = [
-        "uid", "resourceVersion", "generation", "selfLink", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
+        "uid", "resourceVersion", "generation", "selfLink", "creationTimestamp", "deletionTimestamp",
+        "deletionGracePeriodSeconds",
         "ownerReferences",
     ]
 

@@ -18,7 +18,9 @@ package struct ObjectName: Sendable {
         servicecidrs storageclasses:sc validatingadmissionpolicies validatingadmissionpolicybindings \
         validatingwebhookconfigurations volumeattachments volumeattributesclasses:vac
         """
-    private static let storedGroups = ["apiservices": "apiregistration.k8s.io", "customresourcedefinitions": "apiextensions.k8s.io"]
+    private static let storedGroups = [
+        "apiservices": "apiregistration.k8s.io", "customresourcedefinitions": "apiextensions.k8s.io",
+    ]
 
     private let kind: String
     private let group: String
@@ -55,7 +57,8 @@ package struct ObjectName: Sendable {
             let plural = names.member("plural")?.scalarText, let defined = spec.member("group")?.scalarText,
             group.isEmpty || group == defined
         else { return nil }
-        let spellings = ["plural", "singular", "kind"].compactMap { names.member($0) } + (names.member("shortNames")?.elements ?? [])
+        let spellings =
+            ["plural", "singular", "kind"].compactMap { names.member($0) } + (names.member("shortNames")?.elements ?? [])
         guard spellings.contains(where: { $0.scalarText?.lowercased() == kind }) else { return nil }
         return key(group: defined, resource: plural, isNamespaced: spec.member("scope")?.scalarText != "Cluster")
     }
@@ -64,6 +67,8 @@ package struct ObjectName: Sendable {
     package var literalKey: ObjectKey { ObjectKey(group: group, resource: kind, namespace: namespace, name: name) }
 
     private func key(group: String, resource: String, isNamespaced: Bool) -> ObjectKey {
-        ObjectKey(group: group, resource: resource, namespace: !isNamespaced ? "" : namespace.isEmpty ? "default" : namespace, name: name)
+        ObjectKey(
+            group: group, resource: resource, namespace: !isNamespaced ? "" : namespace.isEmpty ? "default" : namespace,
+            name: name)
     }
 }

@@ -19,7 +19,9 @@ package struct ChangeFilter {
     package init(actions: [String], users: [String], excluded: [KeySelection]) throws(UnknownAction) {
         (self.users, self.excluded) = (users.map { Array($0.utf8) }, excluded)
         for name in actions.flatMap({ $0.split(separator: ",", omittingEmptySubsequences: false) }) {
-            guard let action = ChangeAction.allCases.first(where: { $0.name == name }) else { throw UnknownAction(name: String(name)) }
+            guard let action = ChangeAction.allCases.first(where: { $0.name == name }) else {
+                throw UnknownAction(name: String(name))
+            }
             self.actions.append(action)
         }
     }

@@ -53,7 +53,8 @@ extension KeyChange {
 
     /// The time, index, revision, author, action and key.
     package var heading: String {
-        [TimeText.precise(time), "index \(index)", "@\(revision)", author, action.name, KeyFormat.format(key)].joined(separator: "  ")
+        [TimeText.precise(time), "index \(index)", "@\(revision)", author, action.name, KeyFormat.format(key)].joined(
+            separator: "  ")
     }
 
     /// One line with the heading and the values. A diff follows if a value is long.

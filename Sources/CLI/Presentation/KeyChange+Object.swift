@@ -13,7 +13,8 @@ extension KeyChange {
     package func objectJSON(_ options: KubernetesObject.Options) -> JSONValue {
         func json(_ state: KeyState?) -> JSONValue {
             guard let state else { return .null }
-            return KubernetesObject(state.value, modRevision: state.modified, options: options)?.tree ?? JSONValue(unreadableReason)
+            return KubernetesObject(state.value, modRevision: state.modified, options: options)?.tree
+                ?? JSONValue(unreadableReason)
         }
         return JSONValue(fields: headingFields + [("before", json(before)), ("after", json(after))])
     }
@@ -25,7 +26,8 @@ extension KeyChange {
     private func objectDetails(_ options: KubernetesObject.Options) -> [String] {
         guard let before else { return ["created"] }
         guard let after else { return ["deleted; `kube get --at \(max(index, 1) - 1)` prints its last state"] }
-        guard let old = KubernetesObject(before.value, options: options), let new = KubernetesObject(after.value, options: options)
+        guard let old = KubernetesObject(before.value, options: options),
+            let new = KubernetesObject(after.value, options: options)
         else { return [unreadableReason] }
         let lines = new.diff(from: old)
         return lines.isEmpty ? ["no field that is shown has changed"] : lines

@@ -18,7 +18,9 @@ struct PastObjectTests {
         let files = try TestDirectory()
         let store = try RevertFixture(flags: ["--archive-dir", files("archive"), "--archive-interval", "1s"])
         let key = "/registry/deployments/shop/web"
-        func web(_ replicas: Int) -> String { object("Deployment", "web", #","spec":{"replicas":\#(replicas)},"status":{"ready":1}"#) }
+        func web(_ replicas: Int) -> String {
+            object("Deployment", "web", #","spec":{"replicas":\#(replicas)},"status":{"ready":1}"#)
+        }
         func manifest(_ replicas: Int) -> String {
             "apiVersion: v1\nkind: Deployment\nmetadata:\n  name: web\nspec:\n  replicas: \(replicas)\n"
         }
@@ -70,7 +72,10 @@ struct PastObjectTests {
             return run.text
         }
         try kubectl("create namespace shop")
-        for line in ["deployment a --image=old", "job a --image=old", "service clusterip a --tcp=80", "secret generic a --from-literal=k=v"] {
+        for line in [
+            "deployment a --image=old", "job a --image=old", "service clusterip a --tcp=80",
+            "secret generic a --from-literal=k=v",
+        ] {
             try kubectl("create -n shop " + line)
         }
         func contents() throws -> String {
@@ -79,7 +84,9 @@ struct PastObjectTests {
         let (index, before) = (try store.index(), try contents())
         try kubectl("set image -n shop deploy/a old=new")
         #expect(try kube(store, "history deployment a -n shop").text.contains("image: old -> new"))
-        let manifests = try ["deploy", "job", "svc", "secret"].map { try kube(store, "get \($0) a -n shop --show-secrets --at \(index)").text }
+        let manifests = try ["deploy", "job", "svc", "secret"].map {
+            try kube(store, "get \($0) a -n shop --show-secrets --at \(index)").text
+        }
         try Files.write(Array(manifests.joined(separator: "---\n").utf8), to: store.testDir("past.yaml"))
         for isDeleted in [false, true] {
             if isDeleted { try kubectl("delete -f " + store.testDir("past.yaml")) }
@@ -117,7 +124,9 @@ struct PastObjectTests {
         try store.ctl("del", "--prefix", "/registry/")
         let (deleted, warning) = (try store.index(), "/registry/namespaces/shop will have a deletionTimestamp")
         #expect(try store.revert("/registry/", "--to", to, "--yes").text.contains(warning))
-        #expect(try store.inspect("history", "/", "--prefix", "--since", deleted).objects.map { $0["key"] as? String } == ordered.map(\.0))
+        #expect(
+            try store.inspect("history", "/", "--prefix", "--since", deleted).objects.map { $0["key"] as? String }
+                == ordered.map(\.0))
         try store.delete(ordered[2].0)
         #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains(warning))
     }

@@ -8,7 +8,9 @@ struct RevertSourceTests {
 
     @Test func staleArchiveOverwritesNothingNewerUnlessForced() throws {
         let files = try TestDirectory()
-        let store = try RevertFixture(flags: ["--archive-dir", files("archive"), "--archive-interval", "1s", "--max-txn-ops", "4"])
+        let store = try RevertFixture(flags: [
+            "--archive-dir", files("archive"), "--archive-interval", "1s", "--max-txn-ops", "4",
+        ])
         try store.put(original)
         let to = try store.index()
         try store.ctl("del", "/app/a", "/app/c")

@@ -74,7 +74,7 @@ struct HistoryCommand: ParsableCommand {
             for window in windows where count < maxCount && window.end.index > start {
                 try source.visitChanges(of: keys, after: max(start, window.start.index), upTo: min(end, window.end.index)) {
                     guard filter.includes($0) else { return true }
-Output.print($0.output(isJSON: common.json, isBrief: brief))
+                    Output.print($0.output(isJSON: common.json, isBrief: brief))
                     count += 1
                     return count < maxCount
                 }
@@ -88,7 +88,7 @@ Output.print($0.output(isJSON: common.json, isBrief: brief))
                 )
             }
             let none = filter.isEmpty ? "No changes." : "No changes match the filters."
-if count == 0 { Output.standardError(none + (prefix ? "" : " For the keys below it, add --prefix.")) }
+            if count == 0 { Output.standardError(none + (prefix ? "" : " For the keys below it, add --prefix.")) }
         }
     }
 

@@ -20,7 +20,7 @@ enum HistoryCommands {
         var count = 0
         for (start, end) in ranges where count < limit {
             let pageSize = filter.isEmpty ? limit - count : Int.max
-try await client.visitChanges(of: keys, after: start, upTo: end, pageSize: pageSize) { changes in
+            try await client.visitChanges(of: keys, after: start, upTo: end, pageSize: pageSize) { changes in
                 let shown = changes.filter(filter.includes).prefix(limit - count)
                 invocation.console.out(shown.map { $0.output(isJSON: isJSON, isBrief: isBrief) + "\n" }.joined())
                 count += shown.count
@@ -29,7 +29,9 @@ try await client.visitChanges(of: keys, after: start, upTo: end, pageSize: pageS
         }
         let hint = isPrefix ? "" : " For the keys below it, add --prefix."
         let hasGap = since == nil && client.windows.count > 1
-        let none = !filter.isEmpty ? "No changes match the filters." : hasGap ? "No changes were recorded, but the history has a gap." : "No changes."
+        let none =
+            !filter.isEmpty
+            ? "No changes match the filters." : hasGap ? "No changes were recorded, but the history has a gap." : "No changes."
         invocation.explainResult(isFiltered: client.isFiltered, isEmpty: count == 0 && isComplete, none + hint)
         guard isComplete else { throw client.notRetained() }
         if since == nil, client.windows.count > 1 || client.windows.first?.start.index != 0 {

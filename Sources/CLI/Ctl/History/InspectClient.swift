@@ -77,7 +77,7 @@ struct InspectClient: Sendable {
             return Inspect.Failure(
                 .unavailable,
                 "the server does not support this command: it is etcd, or an older etclite; upgrade it to this version of etclite\(v2)"
- + (path.hasPrefix(Inspect.pathPrefix + "v3/") ? ". revert and kube also work with --source" : "")
+                    + (path.hasPrefix(Inspect.pathPrefix + "v3/") ? ". revert and kube also work with --source" : "")
             )
         default:
             let text = (Inspect.decode(response.body) as ErrorBody?)?.message ?? "see its log"

@@ -26,10 +26,10 @@ enum InspectCommands {
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "show the changes up to <when>"),
             Flag("limit", kind: .int, usage: "stop after this many changes"),
-Flag("brief", kind: .bool, usage: "print one line for each change, without the values"),
-Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
-Flag("by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"),
-Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"), v2, consistency,
+            Flag("brief", kind: .bool, usage: "print one line for each change, without the values"),
+            Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
+            Flag("by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"),
+            Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"), v2, consistency,
         ], action: .v3(HistoryCommands.history))
 
     private static let diff = Command(

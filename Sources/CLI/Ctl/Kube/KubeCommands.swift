@@ -8,9 +8,9 @@ enum KubeCommands {
         name: "kube", usage: "Shows the past of Kubernetes objects, and brings deleted ones back", argumentsUsage: "<subcommand>",
         flags: [
             Flag("namespace", "n", kind: .string(), usage: "the namespace of the objects"),
-prefixFlag,
+            prefixFlag,
         ] + V3.Invocation.sourceFlags,
         action: .group(subcommands))
 
-    private static let subcommands: [Command] = [ObjectCommands.get, ObjectCommands.history, ]
+    private static let subcommands: [Command] = [ObjectCommands.get, ObjectCommands.history]
 }

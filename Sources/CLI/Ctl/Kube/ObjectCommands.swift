@@ -49,7 +49,9 @@ enum ObjectCommands {
         let name = KeyFormat.format(key)
         guard let state else {
             throw CommandError(
-                v3: "\(name) does not exist at that moment. `etclitectl kube history` shows when it did, for --at; or \(spellingHint)")
+                v3:
+                    "\(name) does not exist at that moment. `etclitectl kube history` shows when it did, for --at; or \(spellingHint)"
+            )
         }
         guard let object = KubernetesObject(state.value, modRevision: state.modified, options: options(flags)) else {
             let problem = StoredValue.isEncrypted(state.value) ? "is encrypted at rest" : "cannot be decoded"
@@ -94,14 +96,16 @@ enum ObjectCommands {
         }
         let cluster = files == nil ? try await TargetCluster(invocation) : nil
         let history: any HistorySource = if let files { files } else { try await invocation.historySource(target: cluster) }
-        let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(prefix: invocation.flags.string("etcd-prefix"))
+        let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(
+            prefix: invocation.flags.string("etcd-prefix"))
         let start = if let since { try await history.index(since: since) } else { UInt64(0) }
         let end = if let until { try await history.position(at: until).index } else { history.now.index }
         guard start <= end else { throw CommandError(v3: "--since is later than --until; exchange them") }
         let (windows, selection) = (await history.allWindows(), KeySelection(.v3, KeyRange(key)))
         var count = 0
         for window in windows where window.end.index > start && window.start.index < end {
-            try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index)) { changes in
+            try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index))
+            { changes in
                 for change in changes { console.line(isJSON ? change.objectJSON(options).line : change.objectText(options)) }
                 count += changes.count
                 return true

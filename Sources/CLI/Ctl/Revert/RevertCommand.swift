@@ -32,7 +32,7 @@ final class RevertCommand {
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
-KubeCommands.prefixFlag,
+            KubeCommands.prefixFlag,
         ] + V3.Invocation.sourceFlags, action: .v3(run))
 
     private let invocation: V3.Invocation
@@ -83,7 +83,9 @@ KubeCommands.prefixFlag,
 
     /// Rejects a misspelt prefix, for which "nothing to write" would read as "nothing was lost".
     private func requireMatch(_ exists: (KeySelection) async throws -> Bool) async throws {
-        guard plan == nil, try await !pass.source.hasAnyChange(), !history.isFiltered, try await !exists(pass.source.keys) else { return }
+        guard plan == nil, try await !pass.source.hasAnyChange(), !history.isFiltered, try await !exists(pass.source.keys) else {
+            return
+        }
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         let isLive = pass.source.present == nil
         let past = isLive ? "its retained history" : pass.source.isBackup ? "the backup" : "the changes read from --source"
@@ -133,7 +135,9 @@ KubeCommands.prefixFlag,
 
     private func printUndoCommands(for revisions: [Int64]) async {
         guard let history = pass.source.liveHistory else {
-            if let first = revisions.first, let last = revisions.last { console.line("Its writes lie in the revisions \(first) to \(last).") }
+            if let first = revisions.first, let last = revisions.last {
+                console.line("Its writes lie in the revisions \(first) to \(last).")
+            }
             return
         }
         guard let ranges = try? await UndoRanges.find(revisions, of: pass.source.keys, in: history) else {
@@ -208,7 +212,9 @@ KubeCommands.prefixFlag,
         }
         guard report[.conflict] > 0 else { return }
         let force = commandLine(given("v2", "exact", "restore-expired") + ["--force"])
-        let hint = pass.source.present == nil ? "`etclitectl history` shows the later changes." : "The cluster differs from the source there."
+        let hint =
+            pass.source.present == nil
+            ? "`etclitectl history` shows the later changes." : "The cluster differs from the source there."
         throw CommandError(
             v3: "\(Self.count(report[.conflict], "conflict")) left alone. \(hint) "
                 + "To preview overwriting them, run: \(force)")
@@ -225,7 +231,9 @@ KubeCommands.prefixFlag,
 
     /// The command with log indexes for all moments, so that a later run undoes the same changes and no others.
     private var resumeCommand: String {
-        let limit: Moment = pass.source.present == nil ? .index(pass.options.lastOverwritableIndex) : .revision(pass.options.lastOverwritableRevision)
+        let limit: Moment =
+            pass.source.present == nil
+            ? .index(pass.options.lastOverwritableIndex) : .revision(pass.options.lastOverwritableRevision)
         let options = given("v2", "exact", "deleted-only", "restore-expired")
         return commandLine(options + (pass.options.changesLocks ? ["--force-until", limit.argument] : []))
     }

@@ -18,7 +18,10 @@ struct RevertPass {
     func write(_ plan: RevertPlan, _ writer: inout some RevertWriter, report: RevertReport) async throws {
         let previewed = source.history.now.index
         try await visitSteps(plan, &writer) { step, writer in
-            guard step.status == .planned else { return report.add(step, isExpected: step.laterChange.map { source.isPreviewed($0, previewIndex: previewed) } ?? true) }
+            guard step.status == .planned else {
+                return report.add(
+                    step, isExpected: step.laterChange.map { source.isPreviewed($0, previewIndex: previewed) } ?? true)
+            }
             try await writer.write(step) { report.add($0) }
         }
         try await writer.finish { report.add($0) }
@@ -39,8 +42,8 @@ struct RevertPass {
             let leases = try await writer.liveLeases(among: Set(page.undone.compactMap(\.before?.lease)).subtracting([0]))
             for undone in page.undone {
                 for step in planner.add(undone, later: page.later[undone.key], liveLeases: leases, now: source.ttlNow) {
-if source.keys.space == .v3, objects.add(step) { continue }
-try await body(step, &writer)
+                    if source.keys.space == .v3, objects.add(step) { continue }
+                    try await body(step, &writer)
                 }
             }
         }

@@ -53,7 +53,8 @@ struct RevertSetup {
             try await history.require(after: start.index, upTo: files == nil ? history.now.index : end.index)
         }
         let source = RevertSource(history: history, keys: keys, to: start.index, until: end.index, present: present)
-        if let plan, plan.header.subject != RevertPlan.Subject(source) || to != .index(start.index) || until != .index(end.index) {
+        if let plan, plan.header.subject != RevertPlan.Subject(source) || to != .index(start.index) || until != .index(end.index)
+        {
             throw CommandError(
                 v3: "\(plan.path) is for another cluster, prefix, --source, --to or --until; run the command as it was printed")
         }
@@ -61,7 +62,9 @@ struct RevertSetup {
         (self.connection, self.source, self.to, self.until, self.plan) = (connection, source, start, end, plan)
     }
 
-    private static func options(_ flags: ParsedFlags, forceUntil: Moment?, _ source: RevertSource) async throws -> RevertPlanner.Options {
+    private static func options(_ flags: ParsedFlags, forceUntil: Moment?, _ source: RevertSource) async throws
+        -> RevertPlanner.Options
+    {
         var options = RevertPlanner.Options(
             lastOverwritableIndex: flags.bool("force") ? source.history.now.index : source.until,
             isDeletedOnly: flags.bool("deleted-only"), restoresExpired: flags.bool("restore-expired"),

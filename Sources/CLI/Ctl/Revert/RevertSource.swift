@@ -71,7 +71,9 @@ struct RevertSource {
         try await history.refresh()
         if history.windows.last?.contains(index) != true { await history.askAllMembers() }
         let start = max(index, history.windows.last?.start.index ?? 0)
-        do { try await addChanges(after: start, upTo: history.now.index, to: &page) } catch HistoryError.notRetained { return false }
+        do { try await addChanges(after: start, upTo: history.now.index, to: &page) } catch HistoryError.notRetained {
+            return false
+        }
         return start == index
     }
 

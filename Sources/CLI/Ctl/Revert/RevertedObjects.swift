@@ -18,7 +18,9 @@ struct RevertedObjects {
 
     /// Returns false if the step writes no Kubernetes object.
     mutating func add(_ step: RevertStep) -> Bool {
-        guard step.status == .planned, let value = step.target?.value, let key = ObjectKey(step.key, prefix: prefix) else { return false }
+        guard step.status == .planned, let value = step.target?.value, let key = ObjectKey(step.key, prefix: prefix) else {
+            return false
+        }
         let node = ObjectNode(key, value: value)
         guard node.metadata != nil || StoredValue.isEncrypted(value) else { return false }
         steps.append(step)

@@ -29,7 +29,7 @@ enum CompletionCommand {
                         "Reads, writes and watches the keys of a cluster, and manages its members, users and roles, as etcdctl does.",
                         "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 3, unless it is written as only version 2 allows, such as watch --recursive or member add NAME URL. If version 3 has no such key, get KEY also looks in the v2 store.",
                         "The commands history, diff, revert, kube, du, top and status work under either version and accept the global options of both. They use the v3 keys unless --v2 is given.",
-"With --source, revert and kube read the past from a data directory, a backup or an archive, and the cluster may be etcd.",
+                        "With --source, revert and kube read the past from a data directory, a backup or an archive, and the cluster may be etcd.",
                     ]),
                 ProgramManual.Section(
                     "Environment",
@@ -69,7 +69,9 @@ enum CompletionCommand {
     }
 
     static func describe(_ flag: Flag) -> ProgramManual.Option {
-        let isFile = ["file", "snap", "cert", "key", "cacert", "source", "plan"].contains { flag.names.first?.hasSuffix($0) == true }
+        let isFile = ["file", "snap", "cert", "key", "cacert", "source", "plan"].contains {
+            flag.names.first?.hasSuffix($0) == true
+        }
         let value: ProgramManual.Option.Value =
             switch flag.kind {
             case .bool, .boolDefaultTrue: .none
@@ -85,8 +87,11 @@ enum CompletionCommand {
     static func describe(_ command: Command) -> ProgramManual.Command {
         var members: [Command] = []
         if case .group(let commands) = command.action { members = commands }
+        for position in members.indices { members[position].flags += command.flags }
+        let formats = ProgramManual.Option(["--output", "-o"], .words(["yaml", "json"]), "the output format")
         return ProgramManual.Command(
-            command.name, command.usage, operands: command.argumentsUsage, options: command.flags.map(describe),
+            command.name, command.usage, operands: command.argumentsUsage,
+            options: command.flags.map(describe) + (command.printsYAML ? [formats] : []),
             commands: members.filter(\.isSupported).map(describe),
             words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [])
     }
