@@ -186,10 +186,18 @@ let targets: [Target] = [
             "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Kubernetes", "Presentation", protobuf, subprocess,
         ]
             + nio),
+    module(
+        "CLI/Recorder",
+        [
+            "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC", "Members",
+            "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer", "StorageFiles", "TLS",
+            deque, protobuf,
+        ] + nio),
     .target(
         name: "Utl",
         dependencies: [
-            "GoCompat", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair", "V2Store", "MVCC",
+            "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+            "V2Store", "MVCC",
             "HTTPTransport", "TLS", "Manual", "History", "Presentation", "Discovery", argumentParser,
         ]
             + nio,

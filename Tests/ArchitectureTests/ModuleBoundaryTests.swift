@@ -61,6 +61,11 @@ private enum Boundaries {
                 "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog", "StateStore",
                 "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
             ],
+            "Recorder": [
+                "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC", "Members",
+                "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer", "StorageFiles",
+                "TLS",
+            ],
             "CSimulatedDisk": ["CSQLite"],
             "Simulation": [
                 "History", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
@@ -112,6 +117,7 @@ private enum Boundaries {
         "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
         "APICommon": network.union(system).union(["Crypto", "JWTKit", "FoundationEssentials"]), "V2API": network,
         "V3API": network.union(system).union(["Crypto", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket"]),
+        "Recorder": network.union(system).union(["FoundationEssentials", "SwiftProtobuf"]),
         "ClientAPI": network.union(system).union(["FoundationEssentials"]),
         "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
         "ProcessStart": system, "InspectProto": ["FoundationEssentials"],

@@ -47,6 +47,6 @@ struct Etcliteutl: ParsableCommand {
             VerifyCommand.self, PruneCommand.self,
             RestoreCommand.self, ExportCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self,
             CompletionCommand.self,
-            UICommand.self,
+            UICommand.self, RecordCommand.self,
         ])
 }

@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// A running `etcliteutl ui`.
-private struct BrowserView {
+struct BrowserView {
     let child: Child
     let port: UInt16
     let token: String

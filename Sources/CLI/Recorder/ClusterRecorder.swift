@@ -1,0 +1,218 @@
+import EtcdProto
+import FoundationEssentials
+import GRPCTransport
+import Glibc
+import HTTPTransport
+import HistoryStore
+import MVCC
+import NIOCore
+import Raft
+import Recovery
+import ReplicaRuntime
+import StateStore
+import StorageFiles
+import SwiftProtobuf
+import TLS
+
+/// Follows a running etcd into a data directory. See "The recorder" in docs/architecture/history.md. Confined to one thread.
+package final class ClusterRecorder {
+    private static let second = HistorySettings.second
+    /// The interval of kube-apiserver's compactions.
+    private static let compactionInterval = Int64(Failpoint.limit("ETCLITE_RECORDER_COMPACTION_SECONDS", otherwise: 300)) * second
+
+    package let status = RecorderStatus()
+    private let settings: RecorderSettings
+    private let loop: any EventLoop
+    private let isStopping: () -> Bool
+    private let report: @Sendable (String) -> Void
+    private let directory: RecordingDirectory
+    private var store: RecordingStore?
+    private var needsListing = false
+    private var hasFollowed = false
+    private var compactedAt = WallClock.monotonic
+    /// The pause after a failure on a reachable member, where each attempt may read all keys.
+    private var backoff: Int64 = 0
+    /// It doubles when it is reached, because etcd may need long for one fragment of a large revision.
+    private var maxSilence = 60 * ClusterRecorder.second
+    private var reportedFailures: Set<String> = []
+
+    /// Locks the directory, and tunes the process for little memory.
+    package init(
+        _ settings: RecorderSettings, loop: any EventLoop, isStopping: @escaping () -> Bool,
+        report: @escaping @Sendable (String) -> Void
+    ) throws {
+        (self.settings, self.loop, self.isStopping, self.report) = (settings, loop, isStopping, report)
+        Allocator.returnLargeBlocks()
+        CacheScale.fit(budgetBytes: 128 << 20)
+        directory = try RecordingDirectory(settings.dataDirectory)
+        if try !directory.hasRecording(), let path = settings.history.archiveDirectory {
+            try ReplicaService.prepareArchive(at: path)
+        }
+    }
+
+    /// Records until `isStopping`. Throws only for a failure that waiting cannot cure.
+    package func run() throws {
+        var attempt = 0
+        while !isStopping() {
+            let endpoint = settings.endpoints[attempt % settings.endpoints.count]
+            attempt += 1
+            var delay = Self.second / 2
+            do {
+                try RecordingStore.requireSpace(at: directory.files.path)
+                if store == nil, try directory.hasRecording() { _ = try openStore() }
+                let source = try EtcdSource(endpoint, settings, loop: loop)
+                let head = try source.head()
+                backoff = min(max(2 * backoff, Self.second / 4), 60 * Self.second)
+                defer { delay = backoff }
+                let store = try synchronize(with: source, head)
+                report("recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
+                (hasFollowed, reportedFailures) = (true, [])
+                do { try follow(source, into: store) } catch RecorderError.unrecordable(let reason) {
+                    report("\(reason); listing the keys again")
+                    try store.writeLog()
+                    try self.store.take()?.close()
+                    needsListing = true
+                }
+            } catch { try handle(error, of: endpoint) }
+            do { if let store { try commit(store) } } catch { try handle(error, of: endpoint) }
+            pause(for: delay)
+        }
+        try store.take()?.close()
+    }
+
+    private func handle(_ error: any Error, of endpoint: HTTPURL) throws {
+        var text = "\(endpoint.hostHeader): \(error)"
+        switch error {
+        case is CancellationError: return
+        case StorageError.diskFull, StorageError.locked:
+            // Without its archiver, a paused recorder gives up none of its history.
+            try store.take()?.close()
+            text = "\(error)"
+        case is StorageError, is RecoveryError: throw error
+        case is TLSError where !hasFollowed: throw RecoveryError.rejected("\(error); check --cacert, --cert and --key")
+        // INVALID_ARGUMENT and PERMISSION_DENIED. Later on, an operator may be in the middle of changing the user.
+        case GRPCClient.Failure.status(let code, _) where !hasFollowed && [3, 7].contains(code):
+            throw RecoveryError.rejected("\(text); give a --user who may read all keys")
+        default: break
+        }
+        if reportedFailures.count > 100 { reportedFailures = [] }
+        if reportedFailures.insert(text).inserted { report("\(text); trying again") }
+    }
+
+    private func pause(for nanoseconds: Int64, while condition: () -> Bool = { true }) {
+        let deadline = WallClock.monotonic + nanoseconds
+        while WallClock.monotonic < deadline, !isStopping(), condition() { usleep(20_000) }
+    }
+
+    private func openStore() throws -> RecordingStore {
+        let opened = try RecordingStore(directory.files, settings.history, report: report)
+        store = opened
+        pause(for: 30 * Self.second) { opened.awaitsBase }
+        try commit(opened)
+        return opened
+    }
+
+    private func commit(_ store: RecordingStore) throws {
+        try store.commit()
+        status.noteRecorded(revision: store.committedRevision, archiver: store.archiverStatus)
+    }
+
+    // MARK: Listing
+
+    /// Returns a store whose keys are those of the cluster at the store's revision.
+    private func synchronize(with source: EtcdSource, _ head: EtcdSource.Head) throws -> RecordingStore {
+        var comparison: ListingComparison?
+        func compare(_ state: KeyValue) throws {
+            if isStopping() { throw CancellationError() }
+            try comparison?.add(state)
+        }
+        if let store, store.timeline.cluster.value == head.cluster, store.revision <= head.revision {
+            comparison = try ListingComparison(store)
+            // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's deletions.
+            let isRetained = try source.list(at: store.revision, compare)
+            let isEqual = comparison?.isEqual == true
+            if isRetained, isEqual, !needsListing { return store }
+            comparison = isRetained && !isEqual ? nil : try ListingComparison(store)
+        }
+        let listing = try Listing(of: source, in: directory.files.path, inspect: compare)
+        let isContinued = comparison.take()?.mayBeSuccessor == true
+        let old = store.map { (timeline: $0.timeline, index: $0.index, revision: $0.revision) }
+        try store.take()?.close()
+        if let old, isContinued, listing.head.revision > old.revision {
+            if let path = try directory.preserveState(at: old.index, of: old.timeline) {
+                report("the history cannot restore revision \(old.revision), so its keys are saved in \(path)")
+            }
+            try directory.continueTimeline(old.timeline, with: listing)
+            status.noteGap()
+            report("gap: the changes of revisions \(old.revision + 1) to \(listing.head.revision) are missing from the history")
+        } else {
+            try directory.startTimeline(with: listing, ending: old?.timeline)
+            if let old {
+                status.noteNewTimeline()
+                report(
+                    "new timeline: the cluster was restored, or is another one. The recording up to revision \(old.revision) "
+                        + "stays in \(directory.path(ofEnded: old.timeline)) until you remove it")
+            }
+        }
+        needsListing = false
+        return try openStore()
+    }
+
+    // MARK: Watching
+
+    private func follow(_ source: EtcdSource, into store: RecordingStore) throws {
+        let (feed, start) = (WatchFeed(), WallClock.monotonic)
+        let tasks = feed.start(source, from: store.revision + 1, status: status)
+        defer { for task in tasks { task.cancel() } }
+        var (open, heardAt) = (RevisionBuilder?.none, start)
+        while !isStopping() {
+            let message = try feed.next()
+            if let message {
+                try record(Etcdserverpb_WatchResponse(serializedBytes: message), from: source, continuing: &open, into: store)
+            }
+            let now = WallClock.monotonic
+            if message != nil || status.sourceRevision <= store.revision { heardAt = now }
+            guard now - heardAt < maxSilence else {
+                maxSilence = min(2 * maxSilence, 600 * Self.second)
+                throw RecorderError.interrupted("the watch is silent although the cluster has changed")
+            }
+            if now - start > 5 * Self.second { backoff = 0 }
+            if now - compactedAt >= Self.compactionInterval {
+                compactedAt = now
+                try store.compact()
+                // A lost deletion is the one difference that no later event has to reveal.
+                if let count = try source.countKeys(at: store.revision), try count != store.keyCount() {
+                    throw RecorderError.interrupted("the cluster has another number of keys than the recording")
+                }
+            }
+            if store.isCommitDue { try commit(store) } else if message == nil { usleep(20_000) }
+        }
+    }
+
+    /// - Parameter open: The revision with which the last fragment ended, and which may have more events.
+    private func record(
+        _ response: Etcdserverpb_WatchResponse, from source: EtcdSource, continuing open: inout RevisionBuilder?,
+        into store: RecordingStore
+    ) throws {
+        guard !response.canceled, response.compactRevision == 0 else {
+            let reason = response.compactRevision == 0 ? response.cancelReason : "its next revision is compacted"
+            throw RecorderError.interrupted("the watch was cancelled: \(reason)")
+        }
+        try source.requireSameCluster(response.header)
+        func finish() throws { if let built = open.take() { try store.record(built, leaseSeconds: source.grantedSeconds) } }
+        for event in response.events {
+            let state = KeyValue(event.kv)
+            guard !state.key.isEmpty else { throw GRPCClient.Failure.invalidResponse }
+            if open?.revision != state.modified {
+                try finish()
+                // A new watch gets a revision that this one has lost, unless it is compacted.
+                guard state.modified == store.revision + 1 else {
+                    throw RecorderError.interrupted("the watch sent revision \(state.modified) after \(store.revision)")
+                }
+                open = RevisionBuilder(revision: state.modified)
+            }
+            if event.type == .delete { try open?.delete(state.key, in: store) } else { try open?.put(state) }
+        }
+        if !response.fragment, !response.events.isEmpty { try finish() }
+    }
+}

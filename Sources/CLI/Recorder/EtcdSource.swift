@@ -1,0 +1,184 @@
+import EtcdProto
+import FoundationEssentials
+import GRPCTransport
+import HTTPTransport
+import MVCC
+import NIOCore
+import SwiftProtobuf
+import Synchronization
+import TLS
+
+/// One member of the recorded cluster. All reads are linearizable, so a member without a quorum fails instead of seeming idle.
+///
+/// The methods that are not `async` block their thread.
+final class EtcdSource: Sendable {
+    struct Head: Sendable {
+        let cluster: UInt64
+        let revision: Int64
+    }
+
+    /// Leaves the counters room to grow.
+    static let validRevisions: Range<Int64> = 1..<Int64.max / 4
+    /// As a key, the first one; as the end of a range, no bound.
+    private static let zero = Data([0])
+    private static let maxMessageBytes = 32 << 20
+    private static let pageBytes = 2 << 20
+    private static let maxPageKeys: Int64 = 2048
+    /// Stands for the TTL of a lease that had ended before the recorder could ask for it.
+    private static let endedLeaseSeconds: Int64 = 60
+
+    private let url: HTTPURL
+    private let user: (name: String, password: String)?
+    private let grpc: GRPCClient
+    private let token = Mutex<String?>(nil)
+    private let cluster = Mutex<UInt64?>(nil)
+
+    /// Reads the certificates, which may have been renewed, and logs in.
+    init(_ url: HTTPURL, _ settings: RecorderSettings, loop: any EventLoop) throws {
+        let tls = settings.tls == TLSSettings() ? TLSPolicy.system : try TLSPolicy(settings.tls)
+        (self.url, user) = (url, settings.user)
+        grpc = GRPCClient(http: HTTPClient(eventLoop: loop).with(tls), maxMessageBytes: Self.maxMessageBytes)
+        try wait { try await self.logIn() }
+    }
+
+    func head() throws -> Head { try wait { try await self.readHead() } }
+
+    func readHead() async throws -> Head {
+        let request = Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (Self.zero, true) }
+        let header = try await range(request, seconds: 10).header
+        guard Self.validRevisions.contains(header.revision) else { throw GRPCClient.Failure.invalidResponse }
+        return Head(cluster: header.clusterID, revision: header.revision)
+    }
+
+    /// Nil if the revision is compacted.
+    func countKeys(at revision: Int64) throws -> Int64? { try page(from: Self.zero, at: revision, limit: nil)?.count }
+
+    /// Visits all keys at a revision, in byte order. Returns false if the revision is compacted before the end.
+    func list(at revision: Int64, _ body: (KeyValue) throws -> Void) throws -> Bool {
+        var (start, limit): ([UInt8], Int64) = ([0], 16)
+        while true {
+            let response: Etcdserverpb_RangeResponse?
+            do {
+                response = try page(from: Data(start), at: revision, limit: limit)
+            } catch GRPCClient.Failure.invalidResponse where limit > 1 {
+                // etcd limits a page only by its number of keys, so this one may have been too large.
+                limit = max(1, limit / 16)
+                continue
+            }
+            guard let response else { return false }
+            var bytes = 0
+            for state in response.kvs.lazy.map({ KeyValue($0) }) {
+                guard state.key.compareBytes(to: start) >= 0, state.created > 0, state.created <= state.modified,
+                    state.modified <= revision, Self.validRevisions.contains(state.version)
+                else { throw GRPCClient.Failure.invalidResponse }
+                try body(state)
+                (start, bytes) = (state.key + [0], bytes + state.bytes)
+            }
+            guard response.more else { return true }
+            guard bytes > 0 else { throw GRPCClient.Failure.invalidResponse }
+            limit = bytes < Self.pageBytes ? min(2 * limit, Self.maxPageKeys) : max(1, limit / 2)
+        }
+    }
+
+    func grantedSeconds(ofLease id: Int64) throws -> Int64 {
+        let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }
+        let response: Etcdserverpb_LeaseTimeToLiveResponse = try wait {
+            try await self.callRenewingToken("Lease/LeaseTimeToLive", request, seconds: 10)
+        }
+        // The upper bound is etcd's.
+        return (1...9_000_000_000).contains(response.grantedTtl) ? response.grantedTtl : Self.endedLeaseSeconds
+    }
+
+    /// Passes on the encoded responses of a watch on all keys.
+    func watch(from revision: Int64, _ consume: ([UInt8]) async throws -> Void) async throws {
+        var request = Etcdserverpb_WatchRequest()
+        request.createRequest = .with {
+            ($0.key, $0.rangeEnd, $0.startRevision, $0.fragment) = (Self.zero, Self.zero, revision, true)
+        }
+        try await send("Watch/Watch", request, seconds: nil, consume)
+    }
+
+    /// Throws unless all responses come from one cluster, which a load balancer does not ensure.
+    func requireSameCluster(_ header: Etcdserverpb_ResponseHeader) throws {
+        let expected = cluster.withLock { cluster in
+            cluster = cluster ?? header.clusterID
+            return cluster
+        }
+        guard header.clusterID == expected else { throw RecorderError.interrupted("another cluster has responded") }
+    }
+
+    // MARK: Calls
+
+    private func wait<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) throws -> Value {
+        try grpc.http.eventLoop.makeFutureWithTask(body).wait()
+    }
+
+    /// Nil if the revision is compacted. Without a limit, it only counts.
+    private func page(from start: Data, at revision: Int64, limit: Int64?) throws -> Etcdserverpb_RangeResponse? {
+        let request = Etcdserverpb_RangeRequest.with {
+            ($0.key, $0.rangeEnd, $0.revision) = (start, Self.zero, revision)
+            ($0.limit, $0.countOnly) = (limit ?? 0, limit == nil)
+        }
+        do {
+            return try wait { try await self.range(request, seconds: 30) }
+        } catch GRPCClient.Failure.status(_, "etcdserver: mvcc: required revision has been compacted") { return nil }
+    }
+
+    private func range(_ request: Etcdserverpb_RangeRequest, seconds: Int) async throws -> Etcdserverpb_RangeResponse {
+        let response: Etcdserverpb_RangeResponse = try await callRenewingToken("KV/Range", request, seconds: seconds)
+        try requireSameCluster(response.header)
+        return response
+    }
+
+    private func logIn() async throws {
+        guard let user else { return }
+        token.withLock { $0 = nil }
+        let request = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (user.name, user.password) }
+        do {
+            let response: Etcdserverpb_AuthenticateResponse = try await call("Auth/Authenticate", request, seconds: 10)
+            token.withLock { $0 = response.token }
+        } catch GRPCClient.Failure.status(_, "etcdserver: authentication is not enabled") {}
+    }
+
+    private func callRenewingToken<Response: Message>(_ method: String, _ request: some Message, seconds: Int) async throws
+        -> Response
+    {
+        let causes = ["invalid auth token", "user name is empty", "revision of auth store is old", "revision in header is old"]
+        do {
+            return try await call(method, request, seconds: seconds)
+        } catch GRPCClient.Failure.status(_, let message) where user != nil && causes.contains(where: { message.hasSuffix($0) }) {
+            try await logIn()
+            return try await call(method, request, seconds: seconds)
+        }
+    }
+
+    private func call<Response: Message>(_ method: String, _ request: some Message, seconds: Int) async throws -> Response {
+        var response: Response?
+        try await send(method, request, seconds: seconds) { response = try Response(serializedBytes: $0) }
+        guard let response else { throw GRPCClient.Failure.invalidResponse }
+        return response
+    }
+
+    /// - Parameter seconds: Nil for a stream.
+    private func send(_ method: String, _ request: some Message, seconds: Int?, _ consume: ([UInt8]) async throws -> Void)
+        async throws
+    {
+        var metadata: HTTPClientHeaders = ["user-agent": "etcliteutl", "hasleader": "true"]
+        if let token = token.withLock({ $0 }) { metadata.append("token", token) }
+        try await grpc.call(
+            url.with(target: "/etcdserverpb." + method), metadata: metadata, messages: [request.serializedBytes()],
+            halfCloses: seconds != nil, deadlines: HTTPClientDeadlines(connect: .seconds(5), total: seconds.map { .seconds($0) })
+        ) {
+            try await consume($0)
+            return true
+        }
+    }
+}
+
+extension KeyValue {
+    init(_ state: Mvccpb_KeyValue) {
+        self.init(
+            key: [UInt8](state.key), value: [UInt8](state.value), created: state.createRevision, modified: state.modRevision,
+            version: state.version, lease: state.lease)
+    }
+}

@@ -1,0 +1,55 @@
+import MVCC
+import Members
+import Raft
+import Recovery
+import ReplicaRuntime
+import StateStore
+import StorageFiles
+
+/// All keys of the cluster at one revision, in a work directory that ends with this value.
+struct Listing {
+    let builder: DirectoryBuilder
+    let head: EtcdSource.Head
+    private let time = WallClock.systemTime
+    private let sorter: RevisionSorter
+    private var leases: [(id: Int64, seconds: Int64)] = []
+
+    /// - Parameter inspect: Receives the keys in byte order.
+    init(of source: EtcdSource, in directory: String, inspect: (KeyValue) throws -> Void) throws {
+        builder = try DirectoryBuilder(ignoringContentsOf: directory)
+        head = try source.head()
+        let sorter = try RevisionSorter(builder.scratch + "/listing.db")
+        self.sorter = sorter
+        var ids = Set<Int64>()
+        let isComplete = try source.list(at: head.revision) { state in
+            try inspect(state)
+            try sorter.add(state)
+            if state.lease != 0 { ids.insert(state.lease) }
+            Failpoint.hit("record.listed-key")
+        }
+        guard isComplete else { throw RecorderError.interrupted("revision \(head.revision) was compacted during its listing") }
+        leases = try ids.sorted().map { ($0, try source.grantedSeconds(ofLease: $0)) }
+    }
+
+    /// Creates a verified state database at a log index after `index`. Call it once.
+    func write(to path: String, after index: Index, member: MemberID, timeline: UInt32) throws(StorageError) -> StateMetadata {
+        try importKeys(to: path, at: index.next)
+        let writer = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
+        var buffer = WriteBuffer()
+        buffer.members = [Member(id: member, name: "recorder", peerURLs: ["http://localhost:2380"])]
+        (buffer.state, buffer.timeline) = (writer.state, timeline)
+        buffer.state.time = time
+        try writer.write(buffer)
+        try writer.closeAsFile()
+        try StateCheck.run(path)
+        return buffer.state
+    }
+
+    private func importKeys(to path: String, at index: Index) throws(StorageError) {
+        let state = try StateImport(path)
+        for lease in leases { state.grant(lease: lease.id, seconds: lease.seconds) }
+        try sorter.finish(into: state)
+        state.advance(toRevision: head.revision, compacted: head.revision)
+        try state.finish(at: LogPosition(index: index, term: 1))
+    }
+}

@@ -1,0 +1,65 @@
+import ClientAPI
+import DequeModule
+import HTTPTransport
+import History
+import NIOCore
+import ReplicaRuntime
+import Synchronization
+
+/// The progress of a recorder, for any thread. It serves `/metrics`.
+package final class RecorderStatus: HTTPResponder, Sendable {
+    private struct State {
+        var revision: Int64 = 0
+        var sourceRevision: Int64 = 0
+        /// The readings of the cluster's revision that the recording has not reached, with their monotonic times.
+        var readings = Deque<(revision: Int64, time: Int64)>()
+        /// The time of the last reading that it has reached.
+        var currentAt = WallClock.monotonic
+        var gaps: UInt64 = 0
+        var timelines: UInt64 = 0
+        var archiver = ArchiverStatus()
+    }
+
+    private static let maxReadings = 3600
+    private let state = Mutex(State())
+
+    var sourceRevision: Int64 { state.withLock { $0.sourceRevision } }
+
+    func noteSource(revision: Int64) {
+        state.withLock {
+            $0.sourceRevision = revision
+            if $0.readings.count < Self.maxReadings { $0.readings.append((revision, WallClock.monotonic)) }
+        }
+    }
+
+    func noteRecorded(revision: Int64, archiver: ArchiverStatus) {
+        state.withLock { state in
+            (state.revision, state.archiver) = (revision, archiver)
+            while let first = state.readings.first, first.revision <= revision {
+                state.currentAt = state.readings.removeFirst().time
+            }
+        }
+    }
+
+    func noteGap() { state.withLock { $0.gaps += 1 } }
+
+    func noteNewTimeline() { state.withLock { ($0.timelines, $0.readings, $0.sourceRevision) = ($0.timelines + 1, [], 0) } }
+
+    package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+        guard request.target == "/metrics" else { return exchange.respond(.notFound, .text) }
+        let now = state.withLock { $0 }
+        var page = ByteBuffer()
+        func write(_ name: String, _ kind: MetricKind, _ value: some BinaryInteger, _ help: String) {
+            page.writeMetric("etclite_recorder_" + name, kind, UInt64(clamping: value), help: help)
+        }
+        write("revision", .gauge, now.revision, "Last revision that is durably recorded.")
+        write("lag_revisions", .gauge, now.sourceRevision - now.revision, "Number of known revisions that are not recorded yet.")
+        write(
+            "lag_seconds", .gauge, (WallClock.monotonic - now.currentAt) / 1_000_000_000,
+            "Age of the newest reading of the cluster's revision that the recording has reached, in seconds.")
+        write("gaps_total", .counter, now.gaps, "Number of times that revisions were missed.")
+        write("timelines_total", .counter, now.timelines, "Number of times that a restored or different cluster was found.")
+        HistoryMetrics(status: now.archiver).write(into: &page)
+        exchange.respond(.ok, .prometheus, body: page)
+    }
+}

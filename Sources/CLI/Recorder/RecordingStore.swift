@@ -1,0 +1,164 @@
+import Codec
+import History
+import HistoryStore
+import MVCC
+import Raft
+import RaftLog
+import ReplicaCore
+import ReplicaRuntime
+import StateStore
+import StateTransfer
+import StorageFiles
+import Synchronization
+
+/// The open databases and the archiver of a recording. Confined to one thread. After a `StorageError` it must be closed.
+///
+/// Unlike a member, it applies an entry before it logs it, so that one whose result differs from etcd's never reaches the disk.
+final class RecordingStore {
+    private final class Corruption: Sendable {
+        let error = Mutex<StorageError?>(nil)
+    }
+
+    private static let commitNanoseconds = HistorySettings.second / 5
+    private static let checkpointNanoseconds = 5 * HistorySettings.second
+    private static let sweepNanoseconds = HistorySettings.second / 10
+    private static let maxBufferedChanges = 16_384
+    private static let maxBufferedBytes = 8 << 20
+    private static let largeDeletionKeys = Failpoint.limit("ETCLITE_LARGE_DELETION_KEYS", otherwise: 10_000)
+    /// With less, the history would get no space, whereas etcd can deliver the same changes later.
+    private static let minFreeBytes = 64 << 20
+
+    private let directory: DataDirectory
+    private let log: LogStore
+    private let writer: StateWriter
+    private let reader: StateReader
+    private let machine: StateMachine
+    private let archiver: ArchiveWorker
+    private let corruption = Corruption()
+    /// Applied, but not logged yet.
+    private var pending: [LogEntry] = []
+    private var committedAt = WallClock.monotonic
+    private var checkpoint: (time: Int64, index: Index) = (WallClock.monotonic, 0)
+    /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
+    private var obsolete: Index = 0
+    private var nextCompaction: Int64
+
+    init(_ directory: DataDirectory, _ history: HistorySettings, report: @escaping @Sendable (String) -> Void) throws {
+        self.directory = directory
+        for path in [directory.log, directory.stateDatabase] { try FileOperations.requireFile(path, followLinks: true) }
+        try FileOperations.removeTree(directory.transfer)
+        try FileOperations.makeDirectories(directory.transfer)
+        log = try LogStore(directory.log)
+        _ = try SnapshotInstall.resume(in: directory, log: log)
+        writer = try StateWriter(directory.stateDatabase, historyEvents: StateReader.defaultHistoryEvents)
+        try Verification.quickCheck(log: log, stateWriter: writer)
+        reader = try StateReader(path: directory.stateDatabase, as: .reader)
+        machine = try StateMachine(reader: reader, historyEvents: writer.historyEvents, leases: writer.takeLeases())
+        machine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: Self.largeDeletionKeys, bytes: Self.maxBufferedBytes))
+        archiver = ArchiveWorker(
+            directory, history, identity: log.identity, logEnd: log.tail.position.index, fileLock: StateFileLock()
+        ) { if case .history(let text, _) = $0 { report(text) } }
+        (machine.isRecording, writer.history) = (true, archiver.writer)
+        try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: log.tail.position.index)
+        nextCompaction = machine.revisions.current
+        archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
+        archiver.start()
+    }
+
+    static func requireSpace(at path: String) throws(StorageError) {
+        guard FileOperations.freeBytes(path) ?? .max < minFreeBytes else { return }
+        throw .diskFull("recording pauses until \(minFreeBytes >> 20) MiB are free in \(path)")
+    }
+
+    var revision: Int64 { machine.revisions.current }
+    var committedRevision: Int64 { writer.state.revisions.current }
+    var index: Index { machine.applied.index }
+    var timeline: Timeline { Timeline(cluster: log.identity.cluster, number: machine.timeline) }
+    var archiverStatus: ArchiverStatus { archiver.status }
+
+    /// Whether the archiver is about to make the base snapshot without which the present state could not be restored later.
+    var awaitsBase: Bool {
+        let status = archiver.status
+        guard let window = status.window else { return true }
+        return window.start.index == index.value && status.baseIndex != index.value && status.bytesNeededForBase == 0
+            && status.failures == 0
+    }
+
+    func keyCount() throws -> Int64 { try machine.keyCount() }
+
+    func keys(withValues: Bool) throws -> StoredKeys {
+        try commit()
+        return StoredKeys(reader, withValues: withValues)
+    }
+
+    /// After `RecorderError.unrecordable`, only `writeLog` and `close` may follow.
+    func record(_ built: RevisionBuilder, leaseSeconds: (Int64) throws -> Int64) throws {
+        for put in built.puts where put.lease != 0 && machine.seconds(ofLease: put.lease) == nil {
+            try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
+        }
+        if case .mvcc(.success, let events, built.revision) = try apply(.operation(built.operation)),
+            events.lazy.filter({ !$0.isDeletion }).map(\.state).elementsEqual(built.puts),
+            machine.largeDeletions.reduce(Int64(events.count - built.puts.count), { $0 + $1.count }) == built.deletions
+        {
+            let isFull = machine.bufferedChanges >= Self.maxBufferedChanges || machine.bufferedBytes >= Self.maxBufferedBytes
+            if isFull || machine.isHashStale { try commit() }
+            return
+        }
+        pending.removeLast()
+        throw RecorderError.unrecordable("revision \(built.revision) does not follow from the recorded keys")
+    }
+
+    @discardableResult
+    private func apply(_ command: MVCCCommand) throws -> AppliedOutcome {
+        let payload = MVCCCodec.encode(command, time: WallClock.systemTime, client: [], request: 0)
+        let entry = LogEntry(index: index.next, term: log.hardState.term, payload: payload)
+        pending.append(entry)
+        try reader.beginRead()
+        return try machine.apply(entry)
+    }
+
+    func writeLog() throws {
+        guard let last = pending.last else { return }
+        try Self.requireSpace(at: directory.member)
+        guard MarkerFile.recording.exists(in: directory) else { throw StorageError.removed(file: directory.member) }
+        try log.write(HardState(term: last.term, commit: last.index), pending)
+        pending.removeAll(keepingCapacity: true)
+    }
+
+    var isCommitDue: Bool { WallClock.monotonic - committedAt >= Self.commitNanoseconds }
+
+    /// Makes the recorded revisions durable and visible to other processes, and continues the compactions.
+    func commit() throws {
+        if let error = corruption.error.withLock({ $0 }) { throw error }
+        try Self.requireSpace(at: directory.member)
+        try writeLog()
+        try machine.flush(to: writer)
+        machine.beginBatch()
+        let now = WallClock.monotonic
+        while try writer.compactStep(), WallClock.monotonic - now < Self.sweepNanoseconds {}
+        let isCheckpointDue = now - checkpoint.time >= Self.checkpointNanoseconds
+        _ = try writer.checkpointIfDue(force: isCheckpointDue && writer.durable.index < index)
+        if isCheckpointDue { (obsolete, checkpoint) = (checkpoint.index, (now, writer.durable.index)) }
+        let deadline = WallClock.monotonic + Self.sweepNanoseconds
+        while try !log.compactStep(upTo: obsolete), WallClock.monotonic < deadline {}
+        try log.checkpointIfDue()
+        committedAt = WallClock.monotonic
+    }
+
+    /// Compacts up to the revision of the previous call, and drops the leases without keys, whose end no watch reports.
+    func compact() throws {
+        try commit()
+        if nextCompaction > machine.revisions.compacted { try apply(.compact(revision: nextCompaction)) }
+        nextCompaction = revision
+        let unused = try machine.leases.byID.elements.map(\.id).filter { try machine.keys(ofLease: $0).isEmpty }
+        if !unused.isEmpty { try apply(.revoke(leases: unused, isExpiry: false)) }
+    }
+
+    /// Discards what is not committed.
+    func close() throws {
+        archiver.stop()
+        reader.close()
+        try writer.close()
+        try log.close()
+    }
+}

@@ -1,0 +1,55 @@
+import History
+import MVCC
+import StateStore
+
+/// A cursor over the flushed keys of a recording.
+struct StoredKeys {
+    private let reader: StateReader
+    private let withValues: Bool
+    private var page: ArraySlice<(key: [UInt8], state: KeyState?)> = []
+    /// No key lies between this one and the first of `page`.
+    private var position: [UInt8] = []
+
+    init(_ reader: StateReader, withValues: Bool) { (self.reader, self.withValues) = (reader, withValues) }
+
+    /// The first key that is not less than `start`. It is fastest in ascending order.
+    mutating func first(from start: [UInt8]) throws -> (key: [UInt8], state: KeyState?)? {
+        page = start.compareBytes(to: position) < 0 ? [] : page.drop { $0.key.compareBytes(to: start) < 0 }
+        position = start
+        if page.isEmpty {
+            let rest = KeySelection(.v3, KeyRange(start, .open))
+            page = try reader.keys(of: rest, withValues: withValues, limit: PageLimit(items: 64)).keys[...]
+        }
+        return page.first
+    }
+}
+
+/// Compares a listing of the cluster with the recorded keys. A cluster ID proves nothing: a restore with the same flags keeps it.
+struct ListingComparison {
+    private var stored: StoredKeys
+    private let revision: Int64
+    private let storedCount: Int64
+    /// The listed keys that existed at the recorded revision.
+    private var survivors: Int64 = 0
+    private var isContradicted = false
+
+    init(_ store: RecordingStore) throws {
+        (stored, revision, storedCount) = (try store.keys(withValues: true), store.revision, try store.keyCount())
+    }
+
+    mutating func add(_ listed: KeyValue) throws {
+        guard listed.created <= revision, !isContradicted else { return }
+        survivors += 1
+        guard let found = try stored.first(from: listed.key), found.key == listed.key, let old = found.state else {
+            isContradicted = true
+            return
+        }
+        isContradicted =
+            listed.modified <= revision ? old != KeyState(listed) : old.created != listed.created || old.version >= listed.version
+    }
+
+    /// For a listing at the recorded revision.
+    var isEqual: Bool { !isContradicted && survivors == storedCount }
+    /// For a later listing. If no key has survived, nothing connects the two.
+    var mayBeSuccessor: Bool { !isContradicted && (survivors > 0 || storedCount == 0) }
+}
