@@ -1,0 +1,130 @@
+import History
+
+/// The deletion of one object, from the change that removed it or set its `deletionTimestamp`.
+package struct Removal: Sendable {
+    /// The object just before.
+    package let node: ObjectNode
+    /// Without its values.
+    package let change: KeyChange
+    /// The log index at which the object left the store; nil if a finalizer holds it, or held it until it was rescued.
+    package fileprivate(set) var removedAt: UInt64?
+    /// The log index at which the same object was back.
+    package fileprivate(set) var returnedAt: UInt64?
+    /// Whether the object, or another one with its name, was deleted again later.
+    package fileprivate(set) var isRepeated = false
+}
+
+/// One delete request, with everything that Kubernetes did in consequence.
+package struct Deletion: Sendable {
+    /// The first one is the object that the request named.
+    package fileprivate(set) var removals: [Removal]
+    /// The changes by which surviving objects lost their reference to a removed owner, as with `--cascade=orphan`.
+    package fileprivate(set) var orphans: [ObjectKey: KeyChange] = [:]
+    package fileprivate(set) var keys: Set<ObjectKey>
+
+    package var root: Removal { removals[0] }
+
+    /// The controllers work off their queues even after an undelete. A pause this long means that they have finished.
+    private static let maxPauseNanoseconds: Int128 = 10_000_000_000
+
+    package func mayBeRunning(at time: Int64) -> Bool {
+        Int128(time) - Int128(removals[removals.count - 1].change.time) <= Self.maxPauseNanoseconds
+    }
+
+    fileprivate func canInclude(_ key: ObjectKey, _ change: KeyChange) -> Bool {
+        !keys.contains(key) && (change.index == root.change.index || change.before?.created ?? 0 < root.change.revision)
+    }
+}
+
+/// Reconstructs deletions from the changes of keys. The store does not record why a key was deleted, so this follows
+/// Kubernetes' rules; see docs/architecture/undelete.md.
+package struct DeletionLog {
+    private let prefix: String
+    private var removals: [Removal] = []
+    private var positions: [ObjectKey: [Int]] = [:]
+    private var lostOwners: [(key: ObjectKey, uid: String, change: KeyChange)] = []
+
+    package init(prefix: String = ObjectKey.defaultPrefix) { self.prefix = prefix }
+
+    /// The changes of each key must be added in order. Different keys may come in any order.
+    package mutating func add(_ change: KeyChange) {
+        guard let key = ObjectKey(change.key, prefix: prefix), !key.isEphemeral else { return }
+        let (old, new) = (change.before.map { ObjectNode(key, value: $0.value) }, change.after.map { ObjectNode(key, value: $0.value) })
+        // Turning on the encryption hides a UID, but does not change it.
+        let isGone = new == nil || Set([old?.metadata?.uid, new?.metadata?.uid].compactMap { $0 }).count > 1
+        let previous = positions[key]?.last
+        if let old, !old.isTerminating, isGone || new?.isTerminating == true {
+            var change = change
+            change.before?.value = []
+            change.after?.value = []
+            if let previous { removals[previous].isRepeated = true }
+            positions[key, default: []].append(removals.count)
+            removals.append(Removal(node: old, change: change, removedAt: isGone ? change.index : nil))
+        } else if isGone, let previous {
+            removals[previous].removedAt = removals[previous].removedAt ?? change.index
+        } else if let new, !new.isTerminating {
+            if old?.isTerminating != false,
+                let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new.metadata?.uid })
+            {
+                removals[own].returnedAt = change.index
+            }
+            for owner in old?.owners ?? [] where !new.owners.contains(where: { $0.uid == owner.uid }) {
+                lostOwners.append((key, owner.uid, change))
+            }
+        }
+    }
+
+    /// Oldest first.
+    package func deletions() -> [Deletion] {
+        // Removals share an index in a range delete, and when a backup is compared with the cluster.
+        let ordered = Dictionary(grouping: removals, by: \.change.index).sorted { $0.key < $1.key }.flatMap { _, tied in
+            tied.count == 1 ? tied : WriteOrder(tied.map(\.node)).positions.map { tied[$0] }
+        }
+        var (deletions, deletionOf, index) = ([Deletion](), [Int](), ObjectIndex())
+        for removal in ordered {
+            let (node, change) = (removal.node, removal.change)
+            func cause(_ parent: Int, isContainer: Bool) -> Int? {
+                let (earlier, number) = (ordered[parent], deletionOf[parent])
+                // A namespace or a CRD goes after its contents, but an owner may go long before its dependents.
+                if isContainer, earlier.removedAt ?? .max < change.index { return nil }
+                let isActive = change.index < earlier.returnedAt ?? .max || deletions[number].mayBeRunning(at: change.time)
+                return isActive && deletions[number].canInclude(node.key, change) ? number : nil
+            }
+            var causes = index.containers(of: node).map { cause($0, isContainer: true) }
+            if let service = node.service.flatMap({ index[$0] }) { causes.append(cause(service, isContainer: false)) }
+            let owners = node.owners.compactMap { index.position(of: $0, from: node.key) }.compactMap { cause($0, isContainer: false) }
+            if owners.count == node.owners.count { causes.append(owners.max()) }
+            let number = causes.compactMap { $0 }.min() ?? deletions.count
+            if number == deletions.count { deletions.append(Deletion(removals: [], keys: [])) }
+            deletions[number].removals.append(removal)
+            deletions[number].keys.insert(node.key)
+            index.add(node, at: deletionOf.count)
+            deletionOf.append(number)
+        }
+        let byUID = Dictionary(grouping: ordered.indices) { ordered[$0].node.metadata?.uid }
+        for (key, uid, change) in lostOwners {
+            guard let owner = byUID[uid]?.last(where: { ordered[$0].change.index <= change.index }),
+                change.index < ordered[owner].returnedAt ?? .max, deletions[deletionOf[owner]].canInclude(key, change)
+            else { continue }
+            deletions[deletionOf[owner]].orphans[key] = change
+        }
+        return deletions
+    }
+}
+
+extension [ObjectNode] {
+    /// The keys that a deletion of `root` can reach, including its own.
+    package func reachable(from root: ObjectKey) -> [ObjectKey] {
+        let index = ObjectIndex(self)
+        var children: [ObjectKey: [ObjectKey]] = [:]
+        for node in self {
+            for parent in index.owners(of: node) + index.containers(of: node) { children[self[parent].key, default: []].append(node.key) }
+        }
+        var (found, seen, next) = ([root], Set([root]), 0)
+        while next < found.count {
+            found += children[found[next], default: []].filter { seen.insert($0).inserted }
+            next += 1
+        }
+        return found
+    }
+}

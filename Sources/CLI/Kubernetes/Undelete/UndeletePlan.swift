@@ -1,0 +1,134 @@
+import History
+
+/// Decides for each object of a deletion whether it is written back.
+package struct UndeletePlan {
+    package enum Verdict: Equatable, Sendable {
+        case restore
+        /// The object is terminating, and gets its earlier state back.
+        case rescue
+        /// The object survived, and gets its owner reference back.
+        case adopt
+        /// The object is back.
+        case present
+        /// A controller has made an equivalent, or will.
+        case regenerated
+        /// Another object has taken its name.
+        case replaced
+        case deletedAgain
+        /// The object survived without its owner reference, and has changed since.
+        case staysOrphaned
+        case needsContainer(ObjectKey)
+        /// Kubernetes would delete the object again. The text is the kind and the name of an owner.
+        case needsOwner(String)
+        /// Another Service has its cluster IP or node port.
+        case addressTaken(String, by: ObjectKey)
+
+        package var isWrite: Bool { self == .restore || self == .rescue || self == .adopt }
+    }
+
+    package struct Item: Sendable {
+        package let node: ObjectNode
+        /// The state to write.
+        package let target: KeyState
+        package let change: KeyChange
+        package fileprivate(set) var verdict: Verdict
+        fileprivate let isOrphan: Bool
+        fileprivate let isRepeated: Bool
+
+        package var key: ObjectKey { node.key }
+    }
+
+    /// The first one is the object that the delete request named.
+    package private(set) var items: [Item]
+    package let order: WriteOrder
+    private let index: ObjectIndex
+    private let restoresRepeated: Bool
+
+    /// - Parameters:
+    ///   - before: The states just before the deletion began. Later ones may show the work of finalizers.
+    ///   - restoresRepeated: Whether to restore objects that came back and were deleted again.
+    package init(_ deletion: Deletion, before: [ObjectKey: KeyState], restoresRepeated: Bool = false) {
+        func item(_ key: ObjectKey, _ target: KeyState, _ change: KeyChange, isOrphan: Bool = false, isRepeated: Bool = false) -> Item {
+            Item(
+                node: ObjectNode(key, value: target.value), target: target, change: change, verdict: .restore, isOrphan: isOrphan,
+                isRepeated: isRepeated)
+        }
+        let removed = deletion.removals.compactMap { removal in
+            before[removal.node.key].map { item(removal.node.key, $0, removal.change, isRepeated: removal.isRepeated) }
+        }
+        let orphans = deletion.orphans.compactMap { key, change in change.before.map { item(key, $0, change, isOrphan: true) } }
+        items = removed.prefix(1) + (removed.dropFirst() + orphans).sorted { $0.change.key.lexicographicallyPrecedes($1.change.key) }
+        (order, index, self.restoresRepeated) = (WriteOrder(items.map(\.node)), ObjectIndex(items.map(\.node)), restoresRepeated)
+    }
+
+    /// The owners that are not part of the deletion, each with a dependent.
+    package var outsideOwners: [(owner: ObjectMetadata.Owner, dependent: ObjectKey)] {
+        items.flatMap { item in item.node.owners.filter { index.position(of: $0, from: item.key) == nil }.map { ($0, item.key) } }
+    }
+
+    /// The objects that should be there and are not. A dependent whose owner went in another deletion is not one of them.
+    package var missing: [Item] {
+        items.filter { item in
+            switch item.verdict {
+            case .present, .regenerated, .staysOrphaned: false
+            case .needsOwner: item.key == items[0].key
+            case .restore, .rescue, .adopt, .replaced, .deletedAgain, .needsContainer, .addressTaken: true
+            }
+        }
+    }
+
+    /// Sets the verdicts.
+    package mutating func compare(with cluster: ClusterState) {
+        for position in items.indices { items[position].verdict = ownVerdict(items[position], cluster) }
+        for position in order.positions where items[position].verdict.isWrite {
+            if let verdict = obstacle(items[position], cluster) { items[position].verdict = verdict }
+        }
+    }
+
+    private func ownVerdict(_ item: Item, _ cluster: ClusterState) -> Verdict {
+        let isDeletedAgain = cluster.written.contains(item.key) || item.isRepeated && !restoresRepeated
+        guard let state = cluster.states[item.key] else {
+            if item.isOrphan { return .staysOrphaned }
+            guard isDeletedAgain else { return .restore }
+            // A controller that notices a Service before its slice makes a second one, and then deletes either.
+            let isSlice = item.key.qualifiedResource == "endpointslices" && item.node.owners.contains { $0.kind == "Service" }
+            return isSlice ? .regenerated : .deletedAgain
+        }
+        if state.value == item.target.value { return .present }
+        let current = ObjectNode(item.key, value: state.value)
+        if item.isOrphan {
+            if item.node.owners.allSatisfy(current.owners.contains) { return .present }
+            return state.value == item.change.after?.value && !isDeletedAgain ? .adopt : .staysOrphaned
+        }
+        let isSame =
+            if let uid = item.node.metadata?.uid, let other = current.metadata?.uid { uid == other } else {
+                cluster.ownRevisions.contains(state.created)
+            }
+        guard isSame else {
+            let isRootCA = item.key.isNamespaceDefault && item.key.resource == "configmaps"
+            return isRootCA || current.service != nil && current.service == item.node.service ? .regenerated : .replaced
+        }
+        return !current.isTerminating ? .present : isDeletedAgain ? .deletedAgain : .rescue
+    }
+
+    private func obstacle(_ item: Item, _ cluster: ClusterState) -> Verdict? {
+        func isBack(_ position: Int) -> Bool { items[position].verdict.isWrite || items[position].verdict == .present }
+        for container in item.key.containers where index[container].map(isBack) != true && !cluster.activeContainers.contains(container) {
+            return .needsContainer(container)
+        }
+        let absent = item.node.owners.filter { owner in
+            guard let position = index.position(of: owner, from: item.key) else { return cluster.lacks(owner, of: item.key) }
+            return items[position].isOrphan ? cluster.states[items[position].key] == nil : !isBack(position)
+        }
+        // The garbage collector keeps an object as long as one of its owners exists.
+        if let owner = absent.first, item.isOrphan || absent.count == item.node.owners.count {
+            return .needsOwner("\(owner.kind) \(owner.name)")
+        }
+        if let service = item.node.service, index[service].map(isBack) == false { return .needsOwner("Service \(service.name)") }
+        guard item.verdict == .restore, item.key.qualifiedResource == "services" else { return nil }
+        for address in ClusterState.addresses(ofService: item.target.value) {
+            if let holder = cluster.addressHolders[address], holder != item.key { return .addressTaken(address, by: holder) }
+        }
+        return nil
+    }
+}
