@@ -177,7 +177,7 @@ let targets: [Target] = [
             "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "Presentation",
         ]),
     module("CLI/Manual"),
-    module("CLI/Kubernetes", ["GoCompat"]),
+    module("CLI/Kubernetes", ["GoCompat", "History"]),
     module("CLI/Presentation", ["GoCompat", "History", "Kubernetes", "MVCC"]),
     module(
         "CLI/Ctl",

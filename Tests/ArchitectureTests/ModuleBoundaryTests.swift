@@ -79,7 +79,7 @@ private enum Boundaries {
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
                 "V2Store", "Manual", "InspectProto", "GRPCTransport", "HistoryStore", "Kubernetes",
             ],
-            "Manual": [], "Kubernetes": [], "Presentation": ["History", "Kubernetes", "MVCC"],
+            "Manual": [], "Kubernetes": ["History"], "Presentation": ["History", "Kubernetes", "MVCC"],
             "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
         ]
     ) { first, _ in first }

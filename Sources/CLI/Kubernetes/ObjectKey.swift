@@ -62,7 +62,7 @@ package struct ObjectKey: Hashable, Sendable {
     package var isCRD: Bool { group == "apiextensions.k8s.io" && resource == "customresourcedefinitions" }
 
     /// Events and leases, which Kubernetes writes all the time and recreates by itself.
-    package var isEphemeral: Bool {
-        group.isEmpty && ["events", "leases", "masterleases", "peerserverleases"].contains(resource)
-    }
+    package static let ephemeralResources = ["events", "leases", "masterleases", "peerserverleases"]
+
+    package var isEphemeral: Bool { group.isEmpty && Self.ephemeralResources.contains(resource) }
 }

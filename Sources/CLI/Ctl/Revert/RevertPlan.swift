@@ -73,6 +73,10 @@ final class RevertPlan {
             index: source.history.now.index,
             expirations: Dictionary(uniqueKeysWithValues: lost.expirations.map { (Data($0), $1) }),
             hasAllDirectories: lost.isComplete)
+        return try await save(header) { write in try await source.visitPages { try write($0) } }
+    }
+
+    static func save(_ header: Header, pages: (_ write: (RevertPage) throws -> Void) async throws -> Void) async throws -> RevertPlan {
         let directory = ProcessInfo.processInfo.environment["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/var/tmp"
         let path = "\(directory)/etclite-revert-\(String(UInt64.random(in: 0...UInt64.max), radix: 16))"
         func failure() -> CommandError {
@@ -88,7 +92,7 @@ final class RevertPlan {
         }
         do {
             try writeLine(Array(Inspect.encode(header)))
-            try await source.visitPages { page in
+            try await pages { page in
                 let undone = Inspect.Differences(DifferencePage(differences: page.undone), isFiltered: false)
                 try writeLine(Array(Inspect.encode(Page(undone: undone, later: page.later.values.map { Inspect.Change($0) }))))
             }

@@ -50,7 +50,7 @@ final class RevertReport {
 extension RevertStep {
     fileprivate var action: String { target == nil ? "remove" : current == nil ? "restore" : "change" }
 
-    fileprivate var text: String {
+    var text: String {
         let transition = Transition(from: current, to: target).summary
         let later = laterChange.map { change in
             guard change.index != 0 else { return change.after == nil ? "delete" : "put at revision \(change.revision)" }

@@ -8,6 +8,7 @@ struct TransactionBatcher {
     /// Below the largest `--max-request-bytes` that etcd recommends, 10 MiB.
     private var maxBytes = 7 << 20
     private static let defaultMaxTxnOps = 128
+    private static let defaultMaxRequestBytes = 1536 << 10
 
     private var pending: ArraySlice<RevertStep> = []
     private var pendingBytes = 0
@@ -49,6 +50,11 @@ struct TransactionBatcher {
     mutating func handleTooManyBytes(in batch: [RevertStep]) {
         maxBytes = batch.map(Self.bytes).reduce(0, +) / 2
         putBack(batch)
+    }
+
+    /// Whether a server with the default limits accepts the steps as one transaction.
+    static func fitsDefaultLimits(_ steps: [RevertStep]) -> Bool {
+        steps.count <= defaultMaxTxnOps && steps.map(bytes).reduce(0, +) <= defaultMaxRequestBytes
     }
 
     /// An upper bound for the step's share of the request.

@@ -27,7 +27,19 @@ package struct Deletion: Sendable {
     /// The controllers work off their queues even after an undelete. A pause this long means that they have finished.
     private static let maxPauseNanoseconds: Int128 = 10_000_000_000
 
-    package func mayBeRunning(at time: Int64) -> Bool {
+    /// Returns the encrypted objects that may belong to the deletion: as dependents, or as contents that a finalizer holds.
+    ///
+    /// - Parameter encrypted: The last change of each one that has changed since the deletion began.
+    package func suspects(among encrypted: [(key: ObjectKey, last: KeyChange)]) -> [ObjectKey] {
+        let namespaces = Set(keys.map(\.namespace))
+        let reachesAll = root.node.key.namespace.isEmpty && !root.node.key.isNamespace
+        return encrypted.filter { key, last in
+            let isNear = (reachesAll || namespaces.contains(key.namespace)) && mayBeRunning(at: last.time)
+            return !keys.contains(key) && (isNear || key.containers.contains(where: keys.contains))
+        }.map(\.key)
+    }
+
+    fileprivate func mayBeRunning(at time: Int64) -> Bool {
         Int128(time) - Int128(removals[removals.count - 1].change.time) <= Self.maxPauseNanoseconds
     }
 
@@ -47,31 +59,31 @@ package struct DeletionLog {
     package init(prefix: String = ObjectKey.defaultPrefix) { self.prefix = prefix }
 
     /// The changes of each key must be added in order. Different keys may come in any order.
-    package mutating func add(_ change: KeyChange) {
-        guard let key = ObjectKey(change.key, prefix: prefix), !key.isEphemeral else { return }
+    ///
+    /// - Returns: False if the change makes no difference to any deletion.
+    @discardableResult
+    package mutating func add(_ change: KeyChange) -> Bool {
+        guard let key = ObjectKey(change.key, prefix: prefix), !key.isEphemeral else { return false }
         let (old, new) = (change.before.map { ObjectNode(key, value: $0.value) }, change.after.map { ObjectNode(key, value: $0.value) })
         // Turning on the encryption hides a UID, but does not change it.
         let isGone = new == nil || Set([old?.metadata?.uid, new?.metadata?.uid].compactMap { $0 }).count > 1
         let previous = positions[key]?.last
         if let old, !old.isTerminating, isGone || new?.isTerminating == true {
-            var change = change
-            change.before?.value = []
-            change.after?.value = []
             if let previous { removals[previous].isRepeated = true }
             positions[key, default: []].append(removals.count)
-            removals.append(Removal(node: old, change: change, removedAt: isGone ? change.index : nil))
+            removals.append(Removal(node: old, change: change.withoutValues, removedAt: isGone ? change.index : nil))
         } else if isGone, let previous {
             removals[previous].removedAt = removals[previous].removedAt ?? change.index
-        } else if let new, !new.isTerminating {
-            if old?.isTerminating != false,
-                let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new.metadata?.uid })
-            {
-                removals[own].returnedAt = change.index
-            }
-            for owner in old?.owners ?? [] where !new.owners.contains(where: { $0.uid == owner.uid }) {
-                lostOwners.append((key, owner.uid, change))
-            }
+        } else if let new, !new.isTerminating, old?.isTerminating != false {
+            guard let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new.metadata?.uid }) else { return false }
+            removals[own].returnedAt = change.index
+        } else {
+            guard let old, let kept = new?.metadata?.owners.map(\.uid), !old.isTerminating else { return false }
+            let lost = old.owners.filter { !kept.contains($0.uid) }
+            lostOwners += lost.map { (key, $0.uid, change) }
+            return !lost.isEmpty
         }
+        return true
     }
 
     /// Oldest first.
@@ -109,6 +121,15 @@ package struct DeletionLog {
             deletions[deletionOf[owner]].orphans[key] = change
         }
         return deletions
+    }
+}
+
+extension KeyChange {
+    package var withoutValues: KeyChange {
+        var change = self
+        change.before?.value = []
+        change.after?.value = []
+        return change
     }
 }
 

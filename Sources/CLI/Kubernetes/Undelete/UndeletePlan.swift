@@ -90,9 +90,10 @@ package struct UndeletePlan {
         guard let state = cluster.states[item.key] else {
             if item.isOrphan { return .staysOrphaned }
             guard isDeletedAgain else { return .restore }
-            // A controller that notices a Service before its slice makes a second one, and then deletes either.
+            // A controller that notices a Service before its slice makes a second one, and then deletes either. Likewise
+            // kube-apiserver deletes an IPAddress that it notices before its Service, and creates it again.
             let isSlice = item.key.qualifiedResource == "endpointslices" && item.node.owners.contains { $0.kind == "Service" }
-            return isSlice ? .regenerated : .deletedAgain
+            return isSlice || item.key.resource == "ipaddresses" && item.node.service != nil ? .regenerated : .deletedAgain
         }
         if state.value == item.target.value { return .present }
         let current = ObjectNode(item.key, value: state.value)

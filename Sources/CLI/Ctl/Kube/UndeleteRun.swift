@@ -1,0 +1,101 @@
+import History
+import Kubernetes
+
+/// Compares the plan of an undelete with the cluster, and writes it with the planner and the guarded writer of `revert`.
+struct UndeleteRun {
+    /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, and a controller that is emptying a
+    /// rescued namespace must finish its pass. Neither shows in the store.
+    private static let containerPause = Duration.seconds(5)
+    /// A terminating object changes often, so its guard may fail a few times.
+    private static let maxAttempts = 5
+
+    private(set) var plan: UndeletePlan
+    private(set) var state = ClusterState()
+    private let cluster: TargetCluster
+    private let prefix: String
+
+    init(_ plan: UndeletePlan, _ cluster: TargetCluster, prefix: String) async throws {
+        (self.plan, self.cluster, self.prefix) = (plan, cluster, prefix)
+        let groups = Set(plan.outsideOwners.map(\.owner.group).filter { $0.contains(".") })
+        var crds: [[UInt8]] = []
+        if !groups.isEmpty {
+            try await cluster.visitKeys(KeySelection(.v3, prefix: ObjectKey(crd: "").bytes(prefix: prefix)), withValues: false) { key, _ in
+                if groups.contains(where: { key.reversed().starts(with: ".\($0)".utf8.reversed()) }) { crds.append(key) }
+            }
+        }
+        for crd in try await cluster.states(of: crds).values { state.addCRD(crd.value) }
+        try await refresh()
+    }
+
+    /// Reads the cluster again.
+    mutating func refresh(replacingPlan newer: UndeletePlan? = nil) async throws {
+        plan = newer ?? plan
+        let keys = state.keysToRead(for: plan).map { (object: $0, bytes: $0.bytes(prefix: prefix)) }
+        let found = try await cluster.states(of: keys.map(\.bytes))
+        state.states = Dictionary(uniqueKeysWithValues: keys.compactMap { key in found[key.bytes].map { (key.object, $0) } })
+        if plan.items.contains(where: { $0.key.qualifiedResource == "services" && state.states[$0.key] == nil }) {
+            let services = KeySelection(.v3, prefix: ObjectKey(resource: "services", name: "").bytes(prefix: prefix))
+            try await cluster.visitKeys(services) { key, service in
+                if let key = ObjectKey(key, prefix: prefix) { state.addService(key, service.value) }
+            }
+        }
+        plan.compare(with: state)
+    }
+
+    /// Writes the objects that the plan has as writes now, as far as they still are when their turn comes.
+    mutating func write(warn: (String) -> Void) async throws {
+        let confirmed = plan.items.map(\.verdict.isWrite)
+        var (writer, needsPause) = (cluster.makeWriter(), false)
+        for stage in plan.order.stages where stage.joined().contains(where: { confirmed[$0] }) {
+            if needsPause { try await Task.sleep(for: Self.containerPause) }
+            needsPause = false
+            for _ in 0..<Self.maxAttempts {
+                try await refresh()
+                let families = stage.map { $0.filter { confirmed[$0] }.map { plan.items[$0] }.filter(\.verdict.isWrite) }
+                if families.joined().contains(where: { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }) { needsPause = true }
+                let outcomes = try await write(families, &writer)
+                state.written.formUnion(outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
+                state.ownRevisions = Set(writer.revisions)
+                for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) { warn(step.text) }
+                if !outcomes.contains(where: { $0.status == .conflict }) { break }
+            }
+        }
+    }
+
+    /// Ends a transaction early rather than within a family.
+    private func write(_ families: [[UndeletePlan.Item]], _ writer: inout V3RevertWriter) async throws -> [RevertStep] {
+        let leases = try await writer.liveLeases(among: Set(families.joined().map(\.target.lease)).subtracting([0]))
+        var planner = RevertPlanner(RevertPlanner.Options(lastOverwritableIndex: 0))
+        var (outcomes, pending) = ([RevertStep](), [RevertStep]())
+        for family in families {
+            var steps: [RevertStep] = []
+            for item in family {
+                var undone = KeyDifference(before: item.target, last: item.change)
+                undone.last.after = state.states[item.key]
+                for step in planner.add(undone, later: nil, liveLeases: leases, now: 0) {
+                    if step.status == .planned { steps.append(step) } else { outcomes.append(step) }
+                }
+            }
+            if !TransactionBatcher.fitsDefaultLimits(pending + steps) {
+                try await writer.finish { outcomes.append($0) }
+                pending = []
+            }
+            pending += steps
+            for step in steps { try await writer.write(step) { outcomes.append($0) } }
+        }
+        try await writer.finish { outcomes.append($0) }
+        return outcomes
+    }
+
+    /// Returns after `duration`, or earlier once a written object has been deleted again.
+    mutating func watch(for duration: Duration) async throws {
+        let deadline = ContinuousClock.now + duration
+        var isLast = false
+        while !isLast {
+            let next = min(deadline, .now + .seconds(5))
+            try await Task.sleep(until: next)
+            try await refresh()
+            isLast = next == deadline || plan.missing.contains { state.written.contains($0.key) }
+        }
+    }
+}
