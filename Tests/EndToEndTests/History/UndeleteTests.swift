@@ -1,0 +1,109 @@
+import Foundation
+import Testing
+
+/// The test plays the controllers here, to choose the moments at which they act. `KubernetesUndeleteTests` has the real ones.
+@Suite("kube undelete", .blocking)
+struct UndeleteTests {
+    private let namespace = "/k8s/namespaces/shop"
+    private let undelete = ["undelete", "namespace", "shop", "--wait", "0s"]
+
+    private func object(_ uid: String, _ more: String = "") -> String {
+        #"{"apiVersion":"v1","kind":"Secret","metadata":{"uid":"\#(uid)"\#(more)},"data":{"password":"aHVudGVy"}}"#
+    }
+
+    /// Returns the keys from before the deletion, which leaves the namespace terminating.
+    private func deleteNamespace(in store: RevertFixture, adding more: [String: String] = [:]) throws -> [String: String] {
+        let keys = [namespace: object("shop"), "/k8s/secrets/shop/a": object("a"), "/k8s/secrets/shop/b": object("b")].merging(more) { $1 }
+        try store.put(keys)
+        try store.put([namespace: object("shop", #","deletionTimestamp":"2026-01-01T00:00:00Z""#)])
+        try store.ctl("del", "--prefix", "/k8s/secrets/shop/")
+        return keys
+    }
+
+    private func start(_ words: [String], _ store: RevertFixture) throws -> Child {
+        try Child(
+            Program.client, ["kube"] + words + ["--etcd-prefix", "/k8s", "--endpoints", "127.0.0.1:\(store.server.port)"],
+            environment: ["TMPDIR": store.testDir("."), "ETCDCTL_COMMAND_TIMEOUT": "60s"], output: store.testDir(UUID().uuidString))
+    }
+
+    @discardableResult
+    private func kube(_ words: [String], _ store: RevertFixture, status: Int32 = 0) throws -> String {
+        let child = try start(words, store)
+        try #require(child.wait(seconds: 60) == .exit(status), "\(child.text)")
+        return child.text
+    }
+
+    @Test func previewWritesNothingAndShowsNoSecretData() throws {
+        let store = try RevertFixture()
+        _ = try deleteNamespace(in: store, adding: ["/k8s/secrets/shop/sealed": "k8s:enc:aescbc:v1:key:x"])
+        let before = try store.values()
+        #expect(try kube(["deleted", "--since", "1h"], store).contains("terminating  namespaces shop  with 3 secrets\n"))
+        #expect(try kube(["deleted", "-w", "json", "-n", "shop"], store).contains(#""with":{"secrets":3}"#))
+        #expect(try kube(["deleted", "-n", "other"], store).hasPrefix("No deletions"))
+        let preview = try kube(undelete + ["--dry-run"], store) + kube(undelete + ["--dry-run", "-w", "json"], store)
+        #expect(preview.contains("sealed -n shop  WARNING: encrypted at rest") && preview.contains(#""status":"rescue""#), "\(preview)")
+        #expect(!preview.contains("aHVudGVy"))
+        #expect(try kube(undelete, store, status: 1).contains("Nothing was written"))
+        #expect(try kube(["undelete", "secret", "a", "-n", "shop", "-y"], store, status: 1).contains("first undelete namespaces shop"))
+        #expect(try kube(["undelete", "namespace", "shoq"], store, status: 1).contains("no deletion of namespaces shoq"))
+        #expect(try store.values() == before)
+    }
+
+    @Test(arguments: [false, true])
+    func killedUndeleteIsFinishedByThePrintedCommand(isHistoryLost: Bool) throws {
+        let store = try RevertFixture()
+        let keys = try deleteNamespace(in: store)
+        let first = try start(undelete + ["--yes"], store)
+        try #require(try eventually { try store.values()[namespace] == keys[namespace] }, "\(first.text)")
+        first.kill()
+        try #require(try store.values().count == 1)
+        if isHistoryLost {
+            try store.ctl("forget", "--before", "now", "--yes")
+            try kube(undelete + ["--yes"], store, status: 1)
+        }
+        let words = try #require(first.text.firstMatch(of: /credentials and: etclitectl kube (.*)/)).1.split(separator: " ")
+        try kube(words.map(String.init) + ["--yes", "--wait", "0s"], store)
+        #expect(try store.values() == keys && store.plans() == [])
+    }
+
+    @Test func failsIfAnObjectDoesNotStay() throws {
+        let store = try RevertFixture()
+        let keys = try deleteNamespace(in: store)
+        try store.delete(namespace)
+        let child = try start(undelete + ["--yes", "--wait", "10m"], store)
+        try #require(try eventually { try store.values() == keys }, "\(child.text)")
+        try store.delete("/k8s/secrets/shop/a")
+        #expect(child.wait(seconds: 60) == .exit(1) && child.text.contains("a -n shop  it was deleted again"), "\(child.text)")
+        try kube(undelete + ["--yes"], store, status: 1)
+        try kube(undelete + ["--yes", "--force"], store)
+        #expect(try store.values() == keys)
+    }
+
+    @Test func keepsWhatIsCreatedMeanwhileAndReportsWhatTheDeletionStillTook() throws {
+        let store = try RevertFixture()
+        var keys = try deleteNamespace(in: store, adding: ["/k8s/pods/shop/late": object("late")])
+        let child = try start(undelete + ["--yes"], store)
+        try #require(eventually { child.text.contains("Preview:") }, "\(child.text)")
+        try store.delete("/k8s/pods/shop/late")
+        keys["/k8s/secrets/shop/a"] = object("new")
+        try store.put(["/k8s/secrets/shop/a": object("new")])
+        #expect(child.wait(seconds: 60) == .exit(1), "\(child.text)")
+        #expect(child.text.contains("restore   pods late") && child.text.contains("conflict  secrets a"), "\(child.text)")
+        try kube(undelete + ["--yes"], store, status: 1)
+        #expect(try store.values() == keys)
+    }
+
+    @Test func ownerComesBackFromABackupAndEncryptedNeighboursAreNamed() throws {
+        let store = try RevertFixture()
+        let owned = object("owned", #","ownerReferences":[{"uid":"web"}]"#)
+        let keys = [namespace: object("shop"), "/k8s/deployments/shop/web": object("web"), "/k8s/configmaps/shop/owned": owned]
+        let others = ["/k8s/secrets/shop/sealed": "k8s:enc:aescbc:v1:key:x", "/k8s/secrets/shop/other": object("other")]
+        try store.put(keys.merging(others) { $1 })
+        let backup = store.testDir("backup.db")
+        try #require(try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(store.server.port)", backup).succeeded)
+        for key in try store.values().keys where key != namespace { try store.delete(key) }
+        let output = try kube(["undelete", "deployment", "web", "-n", "shop", "--source", backup, "--yes", "--wait", "0s"], store)
+        #expect(output.contains("Warning: secrets sealed -n shop is left alone"), "\(output)")
+        #expect(try store.values() == keys)
+    }
+}

@@ -1,0 +1,208 @@
+import History
+import Kubernetes
+import Testing
+
+/// Objects are named by their keys below `/registry/`. An object's UID is its name unless one is given.
+@Suite("Selecting and ordering what a Kubernetes deletion removed")
+final class UndeletePlanTests {
+    private static let crd = "apiextensions.k8s.io/customresourcedefinitions/dbs.example.com"
+    private var states: [ObjectKey: KeyState] = [:]
+    private var changes: [KeyChange] = []
+    private var seconds: Int64 = 0
+
+    private func key(_ path: String) -> ObjectKey { ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path) }
+
+    private func write(_ path: String, _ value: String?) {
+        let (key, revision) = (key(path), Int64(changes.count + 1))
+        let after = value.map { KeyState(value: Array($0.utf8), created: states[key]?.created ?? revision, modified: revision) }
+        changes.append(
+            KeyChange(
+                space: .v3, key: key.bytes(), index: UInt64(revision), revision: revision, time: seconds * 1_000_000_000, user: nil,
+                client: [], action: value == nil ? .delete : .put, before: states[key], after: after))
+        states[key] = after
+    }
+
+    private func put(_ paths: String..., uid: String? = nil, owners: [String] = [], marked: Bool = false, spec: String = "{}") {
+        let references = owners.map { #"{"apiVersion":"apps/v1","kind":"Deployment","name":"\#($0)","uid":"\#($0)"}"# }
+        let more = #""ownerReferences":[\#(references.joined(separator: ","))]"# + (marked ? #","deletionTimestamp":"t""# : "")
+        for path in paths {
+            write(path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(uid ?? key(path).name)",\#(more)},"spec":\#(spec)}"#)
+        }
+    }
+
+    private func delete(_ paths: String...) { for path in paths { write(path, nil) } }
+
+    private var deletions: [Deletion] {
+        var log = DeletionLog()
+        for change in changes { log.add(change) }
+        return log.deletions()
+    }
+
+    private var groups: [[String]] { deletions.map { $0.removals.map(\.node.key.name) } }
+
+    private func plan(_ root: String, force: Bool = false) throws -> (plan: UndeletePlan, cluster: ClusterState) {
+        let deletion = try #require(deletions.first { $0.root.node.key.name == root })
+        var (before, cluster) = ([ObjectKey: KeyState](), ClusterState())
+        for change in changes where change.index < deletion.root.change.index { before[try #require(ObjectKey(change.key))] = change.after }
+        var plan = UndeletePlan(deletion, before: before, restoresRepeated: force)
+        let wanted = cluster.keysToRead(for: plan)
+        cluster.states = states.filter { wanted.contains($0.key) }
+        for (key, state) in states where key.resource == "services" { cluster.addService(key, state.value) }
+        plan.compare(with: cluster)
+        return (plan, cluster)
+    }
+
+    private func verdicts(_ root: String, force: Bool = false) throws -> [String: UndeletePlan.Verdict] {
+        Dictionary(uniqueKeysWithValues: try plan(root, force: force).plan.items.map { ($0.key.name, $0.verdict) })
+    }
+
+    private var order: [[[String]]] {
+        let nodes = states.sorted { $0.key.bytes().lexicographicallyPrecedes($1.key.bytes()) }.map { ObjectNode($0.key, value: $0.value.value) }
+        return WriteOrder(nodes).stages.map { $0.map { $0.map { nodes[$0].key.name } } }
+    }
+
+    init() {
+        put("namespaces/n", "deployments/n/web")
+        put("replicasets/n/set", owners: ["web"])
+        put("pods/n/pod", owners: ["set"])
+    }
+
+    @Test func namespaceTakesItsContentsButNothingEarlierLaterOrElsewhere() {
+        put("secrets/n/earlier", "secrets/n/later", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease", "example.com/dbs/n/db")
+        delete("secrets/n/earlier")
+        put("namespaces/n", marked: true)
+        delete("pods/n/pod", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease", "example.com/dbs/n/db", "namespaces/n")
+        delete("secrets/n/later")
+        #expect(groups == [["earlier"], ["n", "pod", "db"], ["elsewhere"], ["later"]])
+    }
+
+    @Test func crdTakesItsObjectsAndTheirDependentsHoweverLate() {
+        put(Self.crd, "example.com/dbs/n/db")
+        put("secrets/n/owned", owners: ["db"])
+        put("secrets/n/shared", owners: ["db", "web"])
+        put(Self.crd, marked: true)
+        delete("example.com/dbs/n/db", Self.crd)
+        seconds += 3600
+        delete("secrets/n/owned", "secrets/n/shared")
+        #expect(groups == [["dbs.example.com", "db", "owned"], ["shared"]])
+    }
+
+    @Test func foregroundDeletionBeginsWithTheMark() throws {
+        put("deployments/n/web", marked: true)
+        put("pods/n/transient", owners: ["set"])
+        put("replicasets/n/set", owners: ["web"], marked: true)
+        delete("pods/n/pod", "pods/n/transient")
+        #expect(try verdicts("web") == ["web": .rescue, "set": .rescue, "pod": .restore])
+        #expect(try plan("web").plan.items.allSatisfy { !$0.node.isTerminating })
+    }
+
+    @Test func orphanGetsItsOwnerBackOnlyIfUnchanged() throws {
+        put("deployments/n/web", marked: true)
+        put("replicasets/n/set")
+        delete("deployments/n/web")
+        #expect(try verdicts("web") == ["web": .restore, "set": .adopt])
+        put("replicasets/n/set", spec: "1")
+        #expect(try verdicts("web") == ["web": .restore, "set": .staysOrphaned])
+        delete("replicasets/n/set", "pods/n/pod")
+        #expect(try verdicts("web") == ["web": .restore, "set": .staysOrphaned])
+    }
+
+    @Test func deletionEndsSoonAfterItsRescue() {
+        put("namespaces/n", marked: true)
+        put("namespaces/n")
+        delete("pods/n/pod")
+        seconds += 60
+        delete("deployments/n/web")
+        #expect(groups == [["n", "pod"], ["web"]])
+    }
+
+    @Test func removalsOfOneEntryAreGroupedWhateverTheirOrder() {
+        delete("pods/n/pod", "replicasets/n/set", "deployments/n/web")
+        for position in changes.indices.suffix(3) { changes[position].index = 100 }
+        #expect(groups == [["web", "set", "pod"]])
+    }
+
+    @Test func dependentsOfAnOwnerThatWentEarlierStayDeleted() throws {
+        delete("deployments/n/web")
+        changes.removeLast()
+        put("namespaces/n", marked: true)
+        delete("replicasets/n/set", "pods/n/pod", "namespaces/n")
+        #expect(try verdicts("n") == ["n": .restore, "set": .needsOwner("Deployment web"), "pod": .needsOwner("Deployment set")])
+        #expect(try plan("n").plan.missing.map(\.key.name) == ["n"])
+    }
+
+    @Test func newObjectIsKeptAndGetsNoOldDependents() throws {
+        delete("deployments/n/web", "replicasets/n/set")
+        put("deployments/n/web", uid: "new")
+        #expect(try verdicts("web") == ["web": .replaced, "set": .needsOwner("Deployment web")])
+    }
+
+    @Test func contentsReturnIntoANewNamespaceButNotIntoATerminatingOne() throws {
+        put("namespaces/n", marked: true)
+        delete("deployments/n/web", "namespaces/n")
+        put("namespaces/n", uid: "new")
+        #expect(try verdicts("n") == ["n": .replaced, "web": .restore])
+        put("namespaces/n", uid: "new", marked: true)
+        #expect(try verdicts("n") == ["n": .replaced, "web": .needsContainer(key("namespaces/n"))])
+    }
+
+    @Test func objectThatWasDeletedAgainNeedsForce() throws {
+        delete("replicasets/n/set", "pods/n/pod")
+        put("replicasets/n/set", owners: ["web"], spec: "1")
+        put("pods/n/pod", owners: ["set"])
+        delete("pods/n/pod")
+        #expect(try verdicts("set") == ["set": .present, "pod": .deletedAgain])
+        #expect(try verdicts("set", force: true) == ["set": .present, "pod": .restore])
+    }
+
+    @Test(arguments: [(#"{"clusterIPs":["10.0.0.7"]}"#, "cluster IP 10.0.0.7"), (#"{"ports":[{"nodePort":30080}]}"#, "node port 30080")])
+    func serviceStaysDeletedIfItsAddressWasGivenOutAgain(spec: String, address: String) throws {
+        put("services/specs/n/old", spec: spec)
+        put("ipaddresses/ip", spec: #"{"parentRef":{"resource":"services","namespace":"n","name":"old"}}"#)
+        delete("services/specs/n/old", "ipaddresses/ip")
+        #expect(try verdicts("old") == ["old": .restore, "ip": .restore])
+        put("services/specs/m/new", spec: spec)
+        #expect(try verdicts("old") == ["old": .addressTaken(address, by: key("services/specs/m/new")), "ip": .needsOwner("Service old")])
+    }
+
+    @Test func claimHasACaveatUnlessItsVolumeWasRetainedForIt() throws {
+        func caveat() throws -> String {
+            let (plan, cluster) = try self.plan("claim")
+            return cluster.caveat(for: plan.items[0]) ?? ""
+        }
+        put("persistentvolumeclaims/n/claim", spec: #"{"volumeName":"disk"}"#)
+        delete("persistentvolumeclaims/n/claim")
+        #expect(try caveat().contains("disk is gone"))
+        put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"other"}}"#)
+        #expect(try caveat().contains("another claim"))
+        put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"claim"},"persistentVolumeReclaimPolicy":"Delete"}"#)
+        #expect(try caveat().contains("may be gone"))
+        put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"claim"},"persistentVolumeReclaimPolicy":"Retain"}"#)
+        #expect(try caveat() == "")
+    }
+
+    @Test func containersComeFirstFamiliesTogetherAndEncryptedValuesLast() {
+        put(Self.crd, "example.com/dbs/n/db", "serviceaccounts/n/default", "serviceaccounts/n/robot", "persistentvolumeclaims/n/claim")
+        put("configmaps/n/owned", owners: ["db"])
+        write("deployments/n/hidden", "k8s:enc:aescbc:v1:key:x")
+        put("configmaps/n/below", owners: ["hidden"])
+        #expect(
+            order == [
+                [["dbs.example.com"], ["n", "default"]], [["robot"], ["claim"], ["web", "set", "pod"], ["db", "owned"]],
+                [["hidden", "below"]],
+            ])
+    }
+
+    @Test func ownedNamespaceFollowsItsOwner() {
+        put("example.com/tenants/tenant")
+        put("namespaces/n", owners: ["tenant"])
+        #expect(order == [[["tenant", "n"]], [["web", "set", "pod"]]])
+    }
+
+    @Test func cycleOfOwnersIsOneFamilyThatPrecedesItsDependents() {
+        put("deployments/n/web", owners: ["set", "web"])
+        put("configmaps/n/leaf", owners: ["pod"])
+        #expect(order.map { $0.map { $0.sorted() } } == [[["n"]], [["leaf", "pod", "set", "web"]]])
+        #expect(order[1][0].filter { $0 != "web" } == ["set", "pod", "leaf"])
+    }
+}
