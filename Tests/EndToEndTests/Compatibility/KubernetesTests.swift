@@ -58,42 +58,4 @@ struct KubernetesTests {
         #expect(try kubernetes.kubectl("delete", "deployment", "web").succeeded)
         #expect(try eventually(within: 180) { try kubernetes.names("pods,replicasets").isEmpty }, "\(kubernetes.log)")
     }
-
-    @Test("The deleted configmaps of a namespace are reverted after a compaction, and later objects stay")
-    func revertBringsBackDeletedConfigMaps() throws {
-        let store = try RevertFixture()
-        let kubernetes = try ControlPlane(in: store.testDir, store: [store.server.port], flags: ["--etcd-compaction-interval=2s"])
-        func kubectl(_ line: String) throws -> String {
-            let run = try kubernetes.kubectl(line.split(separator: " ").map(String.init))
-            guard run.succeeded else { throw Failure("kubectl \(line): \(run.text)\n\(kubernetes.log)") }
-            return run.text
-        }
-        func describe(_ objects: String, _ fields: String) throws -> String {
-            try kubectl("get -n shop configmaps \(objects) --no-headers -o custom-columns=A:metadata.name,B:data,\(fields)")
-        }
-        _ = try kubectl("create namespace shop")
-        for name in ["prices", "stock", "theme"] { _ = try kubectl("create -n shop configmap \(name) --from-literal=a=\(name)") }
-        let deleted = try describe("prices stock", "C:metadata.uid")
-        let revision = try store.v3.range("/registry/configmaps/shop/").revision
-
-        _ = try kubectl("delete -n shop configmaps --all")
-        for name in ["later", "theme"] { _ = try kubectl("create -n shop configmap \(name) --from-literal=a=new") }
-        let later = try describe("later theme", "C:metadata.uid,D:metadata.resourceVersion")
-        let oldRead = #"{"key":"AA==","revision":"\#(revision)"}"#
-        try #require(
-            try eventually(within: 90) {
-                try store.v2.request("POST", "/v3/kv/range", json: oldRead).text.contains("required revision has been compacted")
-            })
-        try #require(try !kubernetes.names("-n", "shop", "configmaps").contains("configmap/prices"))
-
-        let output = try Runbook("deleted-by-mistake", in: store.testDir).run(
-            "Kubernetes", ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(store.server.port)", "NAMESPACE": "shop", "WHEN": "@\(revision)"])
-        #expect(output.contains("ConfigMap shop/prices"), "\(output)")
-        #expect(try describe("prices stock", "C:metadata.uid") == deleted)
-        #expect(try describe("later theme", "C:metadata.uid,D:metadata.resourceVersion") == later)
-        // The watch cache has seen the revert, and the objects can be updated.
-        #expect(
-            try eventually { try kubectl("get --raw /api/v1/namespaces/shop/configmaps?resourceVersion=0").contains("prices") })
-        _ = try kubectl("label -n shop configmap prices restored=true")
-    }
 }

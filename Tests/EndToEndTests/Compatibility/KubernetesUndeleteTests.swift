@@ -121,7 +121,7 @@ private final class UndeleteRehearsal {
             "apiextensions.k8s.io/customresourcedefinitions/databases",
         ]
         for prefix in gone { try wait { try count(prefix) == 0 } }
-        try wait { try kubectl("get namespace held -o yaml").contains("example.com/hold in 1 resource") }
+        try wait { try kubectl("get namespace held -o json").contains("example.com/hold in 1 resource") }
     }
 
     private func undeleteEverything() throws {

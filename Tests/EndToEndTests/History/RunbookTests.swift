@@ -58,18 +58,23 @@ struct RunbookTests {
     @Test func deletedByMistake() throws {
         let member = try start(["a"], settings: archiving).members[0]
         let runbook = try open("deleted-by-mistake", askingMember: member)
-        let objects = ["/registry/configmaps/shop/prices": "old"]
-        let before = try put("/registry/configmaps/shop/prices", "old", on: member)
+        let object = #"{"apiVersion":"v1","kind":"Object","metadata":{}}"#
+        let objects = ["/registry/configmaps/shop/prices": object, "/registry/namespaces/shop": object]
+        for key in objects.keys { try put(key, object, on: member) }
         try ctl(member, "del", "/", "--prefix")
         try ctl(member, "compaction", "\(try put("/app/later", "new", on: member))")
 
-        let history = try runbook.run("1.", ["PREFIX": "/app/"])
+        let history = try runbook.run("Other keys: find", ["PREFIX": "/app/"])
         let deletion = try #require(history.split(separator: "\n").first { $0.contains("delete") }, "\(history)")
         let index = String(try #require(deletion.firstMatch(of: /index (\d+)/)).1)
-        try runbook.run("2.", ["FIRST": index, "LAST": index])
+        try runbook.run("Other keys: undo", ["FIRST": index, "LAST": index])
         #expect(try values(on: member) == keys.merging(["/app/later": "new"]) { $1 })
 
-        try runbook.run("Kubernetes", ["NAMESPACE": "shop", "WHEN": "@\(before)"])
+        try runbook.run("Kubernetes objects", ["OBJECT": "namespace shop --wait 0s"])
+        #expect(try values(on: member, "/registry/") == objects)
+        try ctl(member, "del", "/registry/", "--prefix")
+        try awaitArchived(try put("/app/later", "new", on: member))
+        try runbook.run("Kubernetes on etcd", ["SOURCE": try #require(runbook.variables["ARCHIVE"])])
         #expect(try values(on: member, "/registry/") == objects)
 
         try awaitArchived(try put("/app/a", "wrong", on: member))

@@ -19,7 +19,7 @@ final class ControlPlane {
     private var controllers: Child?
 
     /// - Parameter ports: The client ports of the etclite members.
-    init(in testDir: TestDirectory, store ports: [UInt16], flags: [String] = []) throws {
+    init(in testDir: TestDirectory, store ports: [UInt16], flags: [String] = [], startsControllers: Bool = true) throws {
         directory = testDir("kubernetes")
         configuration = directory + "/kubectl.yml"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -49,9 +49,13 @@ final class ControlPlane {
         server = try Child(Self.binDirectory + "kube-apiserver", arguments, output: directory + "/server.log")
         try awaitReady()
         // Start the controllers last: they exit soon if the API server is unreachable.
+        if startsControllers { try startControllers() }
+    }
+
+    func startControllers(flags: [String] = []) throws {
         controllers = try Child(
             Self.binDirectory + "kube-controller-manager",
-            ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(key)", "--secure-port=0"],
+            ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(directory)/tokens-key.pem", "--secure-port=0"] + flags,
             output: directory + "/controllers.log")
     }
 

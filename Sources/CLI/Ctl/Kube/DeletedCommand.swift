@@ -30,6 +30,6 @@ enum DeletedCommand {
         guard !reader.isComplete else { return }
         let windows = await reader.history.allWindows()
         if invocation.flags.given.contains("since") { throw HistoryError.notRetained(windows) }
-        if !isJSON { console.errorLine("The history covers \(windows.map(\.text).joined(separator: " and ")).") }
+        if !isJSON { console.errorLine("The retained history is \(windows.text).") }
     }
 }

@@ -45,7 +45,7 @@ final class UndeleteCommand {
         let (flags, isJSON, until) = (invocation.flags, try invocation.printsJSON(), try invocation.moment("until"))
         let cluster = try await TargetCluster(invocation)
         let reader = try await DeletionReader(invocation, target: cluster)
-        let root = ROOT
+        let root = try await invocation.objectKey(history: reader.history, cluster: cluster)
         let subject = RevertPlan.Subject(
             cluster: try await cluster.status().clusterID, api: KeySpace.v3.rawValue, key: Data(root.bytes(prefix: reader.prefix)),
             rangeEnd: Data("undelete".utf8), isFromFiles: flags.given.contains("source"))
