@@ -89,8 +89,10 @@ package struct DeletionLog {
     /// Oldest first.
     package func deletions() -> [Deletion] {
         // Removals share an index in a range delete, and when a backup is compared with the cluster.
-        let ordered = Dictionary(grouping: removals, by: \.change.index).sorted { $0.key < $1.key }.flatMap { _, tied in
-            tied.count == 1 ? tied : WriteOrder(tied.map(\.node)).positions.map { tied[$0] }
+        var ordered: [Removal] = []
+        for (_, tied) in Dictionary(grouping: removals, by: \.change.index).sorted(by: { $0.key < $1.key }) {
+            let positions = tied.count == 1 ? [0] : WriteOrder(tied.map(\.node)).positions
+            for position in positions { ordered.append(tied[position]) }
         }
         var (deletions, deletionOf, index) = ([Deletion](), [Int](), ObjectIndex())
         for removal in ordered {
