@@ -10,14 +10,17 @@ final class UndeletePlanTests {
     private var changes: [KeyChange] = []
     private var seconds: Int64 = 0
 
-    private func key(_ path: String) -> ObjectKey { ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path) }
+    private func key(_ path: String) -> ObjectKey {
+        ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path)
+    }
 
     private func write(_ path: String, _ value: String?) {
         let (key, revision) = (key(path), Int64(changes.count + 1))
         let after = value.map { KeyState(value: Array($0.utf8), created: states[key]?.created ?? revision, modified: revision) }
         changes.append(
             KeyChange(
-                space: .v3, key: key.bytes(), index: UInt64(revision), revision: revision, time: seconds * 1_000_000_000, user: nil,
+                space: .v3, key: key.bytes(), index: UInt64(revision), revision: revision, time: seconds * 1_000_000_000,
+                user: nil,
                 client: [], action: value == nil ? .delete : .put, before: states[key], after: after))
         states[key] = after
     }
@@ -26,7 +29,8 @@ final class UndeletePlanTests {
         let references = owners.map { #"{"apiVersion":"apps/v1","kind":"Deployment","name":"\#($0)","uid":"\#($0)"}"# }
         let more = #""ownerReferences":[\#(references.joined(separator: ","))]"# + (marked ? #","deletionTimestamp":"t""# : "")
         for path in paths {
-            write(path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(uid ?? key(path).name)",\#(more)},"spec":\#(spec)}"#)
+            write(
+                path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(uid ?? key(path).name)",\#(more)},"spec":\#(spec)}"#)
         }
     }
 
@@ -43,7 +47,9 @@ final class UndeletePlanTests {
     private func plan(_ root: String, force: Bool = false) throws -> (plan: UndeletePlan, cluster: ClusterState) {
         let deletion = try #require(deletions.first { $0.root.node.key.name == root })
         var (before, cluster) = ([ObjectKey: KeyState](), ClusterState())
-        for change in changes where change.index < deletion.root.change.index { before[try #require(ObjectKey(change.key))] = change.after }
+        for change in changes where change.index < deletion.root.change.index {
+            before[try #require(ObjectKey(change.key))] = change.after
+        }
         var plan = UndeletePlan(deletion, before: before, restoresRepeated: force)
         let wanted = cluster.keysToRead(for: plan)
         cluster.states = states.filter { wanted.contains($0.key) }
@@ -57,7 +63,9 @@ final class UndeletePlanTests {
     }
 
     private var order: [[[String]]] {
-        let nodes = states.sorted { $0.key.bytes().lexicographicallyPrecedes($1.key.bytes()) }.map { ObjectNode($0.key, value: $0.value.value) }
+        let nodes = states.sorted { $0.key.bytes().lexicographicallyPrecedes($1.key.bytes()) }.map {
+            ObjectNode($0.key, value: $0.value.value)
+        }
         return WriteOrder(nodes).stages.map { $0.map { $0.map { nodes[$0].key.name } } }
     }
 
@@ -68,7 +76,9 @@ final class UndeletePlanTests {
     }
 
     @Test func namespaceTakesItsContentsButNothingEarlierLaterOrElsewhere() {
-        put("secrets/n/earlier", "secrets/n/later", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease", "example.com/dbs/n/db")
+        put(
+            "secrets/n/earlier", "secrets/n/later", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease",
+            "example.com/dbs/n/db")
         delete("secrets/n/earlier")
         put("namespaces/n", marked: true)
         delete("pods/n/pod", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease", "example.com/dbs/n/db", "namespaces/n")
@@ -155,14 +165,19 @@ final class UndeletePlanTests {
         #expect(try verdicts("set", force: true) == ["set": .present, "pod": .restore])
     }
 
-    @Test(arguments: [(#"{"clusterIPs":["10.0.0.7"]}"#, "cluster IP 10.0.0.7"), (#"{"ports":[{"nodePort":30080}]}"#, "node port 30080")])
+    @Test(arguments: [
+        (#"{"clusterIPs":["10.0.0.7"]}"#, "cluster IP 10.0.0.7"), (#"{"ports":[{"nodePort":30080}]}"#, "node port 30080"),
+    ])
     func serviceStaysDeletedIfItsAddressWasGivenOutAgain(spec: String, address: String) throws {
         put("services/specs/n/old", spec: spec)
         put("ipaddresses/ip", spec: #"{"parentRef":{"resource":"services","namespace":"n","name":"old"}}"#)
         delete("services/specs/n/old", "ipaddresses/ip")
         #expect(try verdicts("old") == ["old": .restore, "ip": .restore])
         put("services/specs/m/new", spec: spec)
-        #expect(try verdicts("old") == ["old": .addressTaken(address, by: key("services/specs/m/new")), "ip": .needsOwner("Service old")])
+        #expect(
+            try verdicts("old") == [
+                "old": .addressTaken(address, by: key("services/specs/m/new")), "ip": .needsOwner("Service old"),
+            ])
     }
 
     @Test func claimHasACaveatUnlessItsVolumeWasRetainedForIt() throws {
@@ -182,7 +197,9 @@ final class UndeletePlanTests {
     }
 
     @Test func containersComeFirstFamiliesTogetherAndEncryptedValuesLast() {
-        put(Self.crd, "example.com/dbs/n/db", "serviceaccounts/n/default", "serviceaccounts/n/robot", "persistentvolumeclaims/n/claim")
+        put(
+            Self.crd, "example.com/dbs/n/db", "serviceaccounts/n/default", "serviceaccounts/n/robot",
+            "persistentvolumeclaims/n/claim")
         put("configmaps/n/owned", owners: ["db"])
         write("deployments/n/hidden", "k8s:enc:aescbc:v1:key:x")
         put("configmaps/n/below", owners: ["hidden"])

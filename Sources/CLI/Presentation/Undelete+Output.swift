@@ -10,7 +10,10 @@ extension ObjectKey {
     package var argumentText: String { SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8) }
 
     fileprivate var fields: [JSONField] {
-        [("resource", JSONValue(qualifiedResource)), ("namespace", namespace.isEmpty ? nil : JSONValue(namespace)), ("name", JSONValue(name))]
+        [
+            ("resource", JSONValue(qualifiedResource)), ("namespace", namespace.isEmpty ? nil : JSONValue(namespace)),
+            ("name", JSONValue(name)),
+        ]
     }
 }
 
@@ -18,7 +21,9 @@ extension Deletion {
     private var state: String { root.returnedAt != nil ? "restored" : root.removedAt != nil ? "deleted" : "terminating" }
 
     private var counts: [(resource: String, count: Int)] {
-        Dictionary(grouping: removals.dropFirst(), by: \.node.key.qualifiedResource).map { ($0.key, $0.value.count) }.sorted { $0 < $1 }
+        Dictionary(grouping: removals.dropFirst(), by: \.node.key.qualifiedResource).map { ($0.key, $0.value.count) }.sorted {
+            $0 < $1
+        }
     }
 
     package var text: String {
@@ -31,7 +36,8 @@ extension Deletion {
     package var json: JSONValue {
         let details: [JSONField] = [
             ("time", TimeText.json(root.change.time)), ("index", JSONValue(root.change.index)), ("state", JSONValue(state)),
-            ("with", JSONValue(fields: counts.map { ($0.resource, JSONValue($0.count)) })), ("orphaned", JSONValue(orphans.count)),
+            ("with", JSONValue(fields: counts.map { ($0.resource, JSONValue($0.count)) })),
+            ("orphaned", JSONValue(orphans.count)),
         ]
         return JSONValue(fields: root.node.key.fields + details)
     }
@@ -51,7 +57,10 @@ extension UndeletePlan.Item {
         case .needsContainer(let container): ("conflict", "first undelete \(container.argumentText)")
         case .needsOwner(let owner): ("skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
         case .addressTaken(let address, let holder):
-            ("conflict", "its \(address) was given to \(holder.argumentText); delete that, or apply `kube get` without the address")
+            (
+                "conflict",
+                "its \(address) was given to \(holder.argumentText); delete that, or apply `kube get` without the address"
+            )
         }
     }
 
@@ -63,7 +72,9 @@ extension UndeletePlan.Item {
     }
 
     package func json(caveat: String?) -> JSONValue {
-        let details: [(String, String?)] = [("uid", node.metadata?.uid), ("status", outcome.status), ("reason", outcome.reason), ("warning", caveat)]
+        let details: [(String, String?)] = [
+            ("uid", node.metadata?.uid), ("status", outcome.status), ("reason", outcome.reason), ("warning", caveat),
+        ]
         return JSONValue(fields: key.fields + details.map { name, text in (name, text.map { JSONValue($0) }) })
     }
 }

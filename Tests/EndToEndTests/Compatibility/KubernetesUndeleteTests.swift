@@ -19,7 +19,8 @@ struct KubernetesUndeleteTests {
         try etcd.spawn(bootstrapFlags: ["--initial-cluster", "etcd=\(etcd.peerURL)"], program: "etcd")
         try #require(eventually { (try? V3JSONClient(port: etcd.port).range("/")) != nil }, "\(etcd.log)")
         let flags = ["--data-dir", testDir("recording"), "--listen-metrics-urls", "http://127.0.0.1:\(metricsPort)"]
-        let recorder = try Child(Program.offlineTool, ["record", "--endpoints", etcd.clientURL] + flags, output: testDir("recorder.log"))
+        let recorder = try Child(
+            Program.offlineTool, ["record", "--endpoints", etcd.clientURL] + flags, output: testDir("recorder.log"))
         try UndeleteRehearsal(in: testDir, port: etcd.port, source: testDir("recording")).run { revision in
             func recorded() -> Double { (try? MetricsPage(port: metricsPort))?.values["etclite_recorder_revision"] ?? 0 }
             try #require(eventually(within: 90) { recorded() >= Double(revision) }, "\(recorder.text)")
@@ -47,7 +48,8 @@ private final class UndeleteRehearsal {
         environment = ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port)", "ETCDCTL_COMMAND_TIMEOUT": "60s", "TMPDIR": testDir(".")]
         try Runbook("encrypt-kubernetes-secrets", in: testDir).run("1.", ["ENCRYPTION": testDir("encryption.yaml")])
         kubernetes = try ControlPlane(
-            in: testDir, store: [port], flags: ["--encryption-provider-config=" + testDir("encryption.yaml")], startsControllers: false)
+            in: testDir, store: [port], flags: ["--encryption-provider-config=" + testDir("encryption.yaml")],
+            startsControllers: false)
     }
 
     /// - Parameter awaitRecorded: Returns once the source has a revision.
@@ -59,7 +61,9 @@ private final class UndeleteRehearsal {
         try #require(ciphertext.starts(with: "k8s:enc:".utf8))
 
         try deleteEverything()
-        for name in ["ConfigMap shop/obsolete", "RoleBinding other/reader"] { try #require(expected.removeValue(forKey: name) != nil) }
+        for name in ["ConfigMap shop/obsolete", "RoleBinding other/reader"] {
+            try #require(expected.removeValue(forKey: name) != nil)
+        }
         let bystanders = "get -n other configmaps,services,roles,serviceaccounts,caches -o yaml"
         let untouched = try kubectl(bystanders)
         let revision = try store.range("/none").revision
@@ -97,7 +101,9 @@ private final class UndeleteRehearsal {
         try kubernetes.startControllers(flags: ["--leader-elect=false", "--kube-api-qps=200", "--kube-api-burst=200"])
         try wait { try count("serviceaccounts/") >= 10 }
         for namespace in Self.namespaces + ["other"] {
-            try kubectl("create --validate=false -n \(namespace) -f", Repository.root + "/Tests/EndToEndTests/Clients/kubernetes-shop.yaml")
+            try kubectl(
+                "create --validate=false -n \(namespace) -f",
+                Repository.root + "/Tests/EndToEndTests/Clients/kubernetes-shop.yaml")
         }
         for policy in Self.policies { try kubectl("create -n apps deployment \(policy) --image=nginx --replicas=3") }
         try create([
@@ -106,7 +112,9 @@ private final class UndeleteRehearsal {
             "{apiVersion: v1, kind: Secret, metadata: {name: login, namespace: vault}, stringData: {password: hunter2}}",
         ])
         try createDatabases((0..<150).map { "db\($0)" })
-        try wait { try count("pods/") == 4 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1 }
+        try wait {
+            try count("pods/") == 4 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1
+        }
         try awaitGarbageCollector()
     }
 
@@ -117,7 +125,8 @@ private final class UndeleteRehearsal {
         for policy in Self.policies { try kubectl("delete --wait=false -n apps deployment \(policy) --cascade=\(policy)") }
         try kubectl("delete --wait=false crd databases.example.com")
         let gone = [
-            "namespaces/shop", "namespaces/vault", "configmaps/pg/db", "deployments/apps/", "pods/apps/background", "pods/apps/foreground",
+            "namespaces/shop", "namespaces/vault", "configmaps/pg/db", "deployments/apps/", "pods/apps/background",
+            "pods/apps/foreground",
             "apiextensions.k8s.io/customresourcedefinitions/databases",
         ]
         for prefix in gone { try wait { try count(prefix) == 0 } }
@@ -127,8 +136,10 @@ private final class UndeleteRehearsal {
     private func undeleteEverything() throws {
         let listed = try kube("deleted --since 1h")
         let lines = [
-            "deleted  crd databases.example.com  with 300 configmaps, 150 databases.example.com", "deleted  rolebindings reader -n other",
-            "background -n apps  with 3 pods, 1 replicasets", "foreground -n apps  with 3 pods, 1 replicasets", "orphan -n apps  with 1 orphaned",
+            "deleted  crd databases.example.com  with 300 configmaps, 150 databases.example.com",
+            "deleted  rolebindings reader -n other",
+            "background -n apps  with 3 pods, 1 replicasets", "foreground -n apps  with 3 pods, 1 replicasets",
+            "orphan -n apps  with 1 orphaned",
         ]
         for line in lines { #expect(listed.contains(line + "\n"), "\(listed)") }
         #expect(listed.contains("terminating  namespaces held  with") && listed.contains("1 ipaddresses"), "\(listed)")
@@ -138,7 +149,8 @@ private final class UndeleteRehearsal {
         let runbook = try Runbook("deleted-by-mistake", in: testDir)
         runbook.variables.merge(environment) { $1 }
         try runbook.run(
-            source == nil ? "Kubernetes objects" : "Kubernetes on etcd", ["OBJECT": "namespace shop --wait 1s", "SOURCE": source ?? ""])
+            source == nil ? "Kubernetes objects" : "Kubernetes on etcd",
+            ["OBJECT": "namespace shop --wait 1s", "SOURCE": source ?? ""])
         #expect(try kube("undelete namespace vault --yes --wait 1s").contains("login -n vault  WARNING: encrypted at rest"))
 
         // The first run is killed after it has rescued the namespace, and before it has written the contents.
@@ -164,13 +176,16 @@ private final class UndeleteRehearsal {
         try create(
             zip(names, uids).flatMap { name, uid in
                 let owners = "ownerReferences: [{\(type), name: \(name), uid: \(uid)}]"
-                return ["a", "b"].map { "{apiVersion: v1, kind: ConfigMap, metadata: {name: \(name)-\($0), namespace: pg, \(owners)}}" }
+                return ["a", "b"].map {
+                    "{apiVersion: v1, kind: ConfigMap, metadata: {name: \(name)-\($0), namespace: pg, \(owners)}}"
+                }
             })
     }
 
     /// The objects by kind and name, each with all but the fields that its controller rewrites.
     private func objects() throws -> [String: String] {
-        let text = try kubectl("get -A -o json " + Self.resources).split(separator: "\n").filter { !$0.hasPrefix("Warning:") }.joined()
+        let text = try kubectl("get -A -o json " + Self.resources).split(separator: "\n").filter { !$0.hasPrefix("Warning:") }
+            .joined()
         let list = try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any]
         var objects: [String: String] = [:]
         for var item in try #require(list?["items"] as? [[String: Any]]) {
@@ -185,7 +200,9 @@ private final class UndeleteRehearsal {
     }
 
     private func storedSecret() throws -> Data {
-        let found = try store.call("kv/range", ["key": V3JSONClient.base64("/registry/secrets/vault/login")])?["kvs"] as? [[String: String]]
+        let found =
+            try store.call("kv/range", ["key": V3JSONClient.base64("/registry/secrets/vault/login")])?["kvs"]
+            as? [[String: String]]
         return Data(base64Encoded: found?.first?["value"] ?? "") ?? Data()
     }
 
@@ -203,7 +220,8 @@ private final class UndeleteRehearsal {
     @discardableResult
     private func create(_ objects: [String]) throws -> [Substring] {
         try Files.write(Array(objects.map { "---\n\($0)\n" }.joined().utf8), to: testDir("objects.yaml"))
-        return try kubectl("create --validate=false -o jsonpath={.metadata.uid}, -f", testDir("objects.yaml")).split(separator: ",")
+        return try kubectl("create --validate=false -o jsonpath={.metadata.uid}, -f", testDir("objects.yaml")).split(
+            separator: ",")
     }
 
     @discardableResult

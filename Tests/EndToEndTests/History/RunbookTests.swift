@@ -73,12 +73,13 @@ struct RunbookTests {
         try runbook.run("Kubernetes objects", ["OBJECT": "namespace shop --wait 0s"])
         #expect(try values(on: member, "/registry/") == objects)
         try ctl(member, "del", "/registry/", "--prefix")
-        try awaitArchived(try put("/app/later", "new", on: member))
+        let before = try put("/app/later", "new", on: member)
+        try awaitArchived(before)
         try runbook.run("Kubernetes on etcd", ["SOURCE": try #require(runbook.variables["ARCHIVE"])])
         #expect(try values(on: member, "/registry/") == objects)
 
         try awaitArchived(try put("/app/a", "wrong", on: member))
-        try runbook.run("Older", ["KEY": "/app/a"])
+        try runbook.run("Older", ["KEY": "/app/a", "WHEN": "@\(before)"])
         #expect(try values(on: member)["/app/a"] == "one")
         #expect(runbook.unvisited == [])
     }

@@ -13,7 +13,9 @@ struct UndeleteTests {
 
     /// Returns the keys from before the deletion, which leaves the namespace terminating.
     private func deleteNamespace(in store: RevertFixture, adding more: [String: String] = [:]) throws -> [String: String] {
-        let keys = [namespace: object("shop"), "/k8s/secrets/shop/a": object("a"), "/k8s/secrets/shop/b": object("b")].merging(more) { $1 }
+        let keys = [namespace: object("shop"), "/k8s/secrets/shop/a": object("a"), "/k8s/secrets/shop/b": object("b")].merging(
+            more
+        ) { $1 }
         try store.put(keys)
         try store.put([namespace: object("shop", #","deletionTimestamp":"2026-01-01T00:00:00Z""#)])
         try store.ctl("del", "--prefix", "/k8s/secrets/shop/")
@@ -23,7 +25,8 @@ struct UndeleteTests {
     private func start(_ words: [String], _ store: RevertFixture) throws -> Child {
         try Child(
             Program.client, ["kube"] + words + ["--etcd-prefix", "/k8s", "--endpoints", "127.0.0.1:\(store.server.port)"],
-            environment: ["TMPDIR": store.testDir("."), "ETCDCTL_COMMAND_TIMEOUT": "60s"], output: store.testDir(UUID().uuidString))
+            environment: ["TMPDIR": store.testDir("."), "ETCDCTL_COMMAND_TIMEOUT": "60s"],
+            output: store.testDir(UUID().uuidString))
     }
 
     @discardableResult
@@ -41,10 +44,14 @@ struct UndeleteTests {
         #expect(try kube(["deleted", "-w", "json", "-n", "shop"], store).contains(#""with":{"secrets":3}"#))
         #expect(try kube(["deleted", "-n", "other"], store).hasPrefix("No deletions"))
         let preview = try kube(undelete + ["--dry-run"], store) + kube(undelete + ["--dry-run", "-w", "json"], store)
-        #expect(preview.contains("sealed -n shop  WARNING: encrypted at rest") && preview.contains(#""status":"rescue""#), "\(preview)")
+        #expect(
+            preview.contains("sealed -n shop  WARNING: encrypted at rest") && preview.contains(#""status":"rescue""#),
+            "\(preview)")
         #expect(!preview.contains("aHVudGVy"))
         #expect(try kube(undelete, store, status: 1).contains("Nothing was written"))
-        #expect(try kube(["undelete", "secret", "a", "-n", "shop", "-y"], store, status: 1).contains("first undelete namespaces shop"))
+        #expect(
+            try kube(["undelete", "secret", "a", "-n", "shop", "-y"], store, status: 1).contains("first undelete namespaces shop")
+        )
         #expect(try kube(["undelete", "namespace", "shoq"], store, status: 1).contains("no deletion of namespaces shoq"))
         #expect(try store.values() == before)
     }
@@ -102,7 +109,8 @@ struct UndeleteTests {
         let backup = store.testDir("backup.db")
         try #require(try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(store.server.port)", backup).succeeded)
         for key in try store.values().keys where key != namespace { try store.delete(key) }
-        let output = try kube(["undelete", "deployment", "web", "-n", "shop", "--source", backup, "--yes", "--wait", "0s"], store)
+        let output = try kube(
+            ["undelete", "deployment", "web", "-n", "shop", "--source", backup, "--yes", "--wait", "0s"], store)
         #expect(output.contains("Warning: secrets sealed -n shop is left alone"), "\(output)")
         #expect(try store.values() == keys)
     }

@@ -55,7 +55,10 @@ final class ControlPlane {
     func startControllers(flags: [String] = []) throws {
         controllers = try Child(
             Self.binDirectory + "kube-controller-manager",
-            ["--kubeconfig=\(configuration)", "--service-account-private-key-file=\(directory)/tokens-key.pem", "--secure-port=0"] + flags,
+            [
+                "--kubeconfig=\(configuration)", "--service-account-private-key-file=\(directory)/tokens-key.pem",
+                "--secure-port=0",
+            ] + flags,
             output: directory + "/controllers.log")
     }
 

@@ -12,5 +12,7 @@ enum KubeCommands {
         ] + V3.Invocation.sourceFlags,
         action: .group(subcommands))
 
-    private static let subcommands: [Command] = [DeletedCommand.command, UndeleteCommand.command, ObjectCommands.get, ObjectCommands.history]
+    private static let subcommands: [Command] = [
+        DeletedCommand.command, UndeleteCommand.command, ObjectCommands.get, ObjectCommands.history,
+    ]
 }

@@ -18,7 +18,9 @@ final class UndeleteCommand {
             """,
         flags: [
             Flag("since", kind: .string(), usage: "search only the history after <when>"),
-            Flag("until", kind: .string(), usage: "undo the last deletion that began up to <when>, such as an index from `kube deleted`"),
+            Flag(
+                "until", kind: .string(),
+                usage: "undo the last deletion that began up to <when>, such as an index from `kube deleted`"),
             Flag("force", kind: .bool, usage: "also restore the objects that were deleted again since"),
             // The garbage collector looks for new CRDs every 30 s.
             Flag("wait", kind: .duration(default: 40_000_000_000, text: "40s"), usage: "how long the objects must stay"),
@@ -47,18 +49,22 @@ final class UndeleteCommand {
         let reader = try await DeletionReader(invocation, target: cluster)
         let root = try await invocation.objectKey(history: reader.history, cluster: cluster)
         let subject = RevertPlan.Subject(
-            cluster: try await cluster.status().clusterID, api: KeySpace.v3.rawValue, key: Data(root.bytes(prefix: reader.prefix)),
+            cluster: try await cluster.status().clusterID, api: KeySpace.v3.rawValue,
+            key: Data(root.bytes(prefix: reader.prefix)),
             rangeEnd: Data("undelete".utf8), isFromFiles: flags.given.contains("source"))
         let saved = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
         var found: DeletionRecord?
         if let saved {
             let index = saved.header.index
             guard saved.header.subject == subject, until == .index(index) else {
-                throw CommandError(v3: "\(saved.path) is for another cluster, object or --until; run the command as it was printed")
+                throw CommandError(
+                    v3: "\(saved.path) is for another cluster, object or --until; run the command as it was printed")
             }
             // The history is preferred, because it also knows what was deleted since.
             found = try await reader.record(of: root, until: index)
-            if found?.deletion?.root.change.index != index { found = try await DeletionRecord(of: root, prefix: reader.prefix, from: saved) }
+            if found?.deletion?.root.change.index != index {
+                found = try await DeletionRecord(of: root, prefix: reader.prefix, from: saved)
+            }
         } else {
             let end = if let until { try await reader.history.position(at: until) } else { reader.history.now }
             found = try await reader.record(of: root, until: end.index)
@@ -115,18 +121,25 @@ final class UndeleteCommand {
     private func printPreview(_ run: UndeleteRun) -> [ObjectKey: String] {
         let items = run.plan.order.positions.map { run.plan.items[$0] }.filter { $0.verdict != .present }
         let writes = items.filter(\.verdict.isWrite)
-        let caveats = Dictionary(uniqueKeysWithValues: writes.compactMap { item in run.state.caveat(for: item).map { (item.key, $0) } })
+        let caveats = Dictionary(
+            uniqueKeysWithValues: writes.compactMap { item in run.state.caveat(for: item).map { (item.key, $0) } })
         if !isJSON || !(flags.bool("yes") || flags.bool("dry-run")) {
             say("Undoing: " + deletion.text)
             let (plain, doubtful) = (writes.filter { caveats[$0.key] == nil }, writes.filter { caveats[$0.key] != nil })
             for item in plain + doubtful + items.filter({ !$0.verdict.isWrite }) { say(item.text(caveat: caveats[item.key])) }
-            say("Preview: \(writes.count) to write, \(run.plan.items.count - items.count) already back, \(items.count - writes.count) left alone.")
+            say(
+                "Preview: \(writes.count) to write, \(run.plan.items.count - items.count) already back, \(items.count - writes.count) left alone."
+            )
         }
         for key in deletion.suspects(among: record.encrypted) {
-            say("Warning: \(key.argumentText) is left alone. It is encrypted, so nothing tells whether this deletion affected it.")
+            say(
+                "Warning: \(key.argumentText) is left alone. It is encrypted, so nothing tells whether this deletion affected it."
+            )
         }
         if deletion.root.node.metadata == nil, record.root.isContainer {
-            say("Warning: the start of this deletion is encrypted, so the contents are not found. Use `etclitectl revert` for them.")
+            say(
+                "Warning: the start of this deletion is encrypted, so the contents are not found. Use `etclitectl revert` for them."
+            )
         }
         if record.hasLaterGap { say("Warning: the history lacks some later changes, so what was deleted then is unknown.") }
         if isFiltered { say("Warning: objects that you may not read are left out.") }
@@ -137,7 +150,8 @@ final class UndeleteCommand {
         let missing = plan.missing
         guard !missing.isEmpty else { return }
         let lines =
-            ["\(missing.count) of \(plan.items.count) objects are not back, or did not stay:"] + missing.map { $0.text(caveat: nil) }
+            ["\(missing.count) of \(plan.items.count) objects are not back, or did not stay:"]
+            + missing.map { $0.text(caveat: nil) }
         var advice = "Remove the cause, then run: "
         if missing.contains(where: { $0.verdict == .deletedAgain }) {
             advice = "If Kubernetes deleted them again, restart kube-controller-manager, and add --force to: "
@@ -151,8 +165,13 @@ final class UndeleteCommand {
     /// The command that undoes the same deletion, even after a later one.
     private var commandLine: String {
         var words = ["etclitectl", "kube", "undelete"] + record.root.arguments
-        words += ["--endpoints", cluster.client.endpoints.map(\.text).joined(separator: ","), "--until", "\(deletion.root.change.index)"]
-        for name in ["source", "timeline", "etcd-prefix"] where flags.given.contains(name) { words += ["--" + name, flags.string(name)] }
+        words += [
+            "--endpoints", cluster.client.endpoints.map(\.text).joined(separator: ","), "--until",
+            "\(deletion.root.change.index)",
+        ]
+        for name in ["source", "timeline", "etcd-prefix"] where flags.given.contains(name) {
+            words += ["--" + name, flags.string(name)]
+        }
         if flags.bool("force") { words.append("--force") }
         if let saved { words += ["--plan", saved.path] }
         return words.map(SafeText.shellQuoted).joined(separator: " ")
@@ -162,8 +181,10 @@ final class UndeleteCommand {
 /// The writes of an undelete can push the deletion out of the history, so the record is saved first, one change to a page.
 extension DeletionRecord {
     fileprivate func save(as subject: RevertPlan.Subject, beginning first: KeyChange) async throws -> RevertPlan {
-        let start = Inspect.Position(HistoryPosition(index: first.index, time: first.time, revision: first.revision, keysIndex: 0))
-        let header = RevertPlan.Header(subject: subject, to: start, until: start, index: first.index, expirations: [:], hasAllDirectories: true)
+        let start = Inspect.Position(
+            HistoryPosition(index: first.index, time: first.time, revision: first.revision, keysIndex: 0))
+        let header = RevertPlan.Header(
+            subject: subject, to: start, until: start, index: first.index, expirations: [:], hasAllDirectories: true)
         return try await RevertPlan.save(header) { write in
             for change in changes { try write(RevertPage(undone: [KeyDifference(before: change.before, last: change)])) }
         }

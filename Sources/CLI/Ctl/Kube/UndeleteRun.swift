@@ -19,7 +19,8 @@ struct UndeleteRun {
         let groups = Set(plan.outsideOwners.map(\.owner.group).filter { $0.contains(".") })
         var crds: [[UInt8]] = []
         if !groups.isEmpty {
-            try await cluster.visitKeys(KeySelection(.v3, prefix: ObjectKey(crd: "").bytes(prefix: prefix)), withValues: false) { key, _ in
+            try await cluster.visitKeys(KeySelection(.v3, prefix: ObjectKey(crd: "").bytes(prefix: prefix)), withValues: false) {
+                key, _ in
                 if groups.contains(where: { key.reversed().starts(with: ".\($0)".utf8.reversed()) }) { crds.append(key) }
             }
         }
@@ -52,9 +53,12 @@ struct UndeleteRun {
             for _ in 0..<Self.maxAttempts {
                 try await refresh()
                 let families = stage.map { $0.filter { confirmed[$0] }.map { plan.items[$0] }.filter(\.verdict.isWrite) }
-                if families.joined().contains(where: { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }) { needsPause = true }
+                if families.joined().contains(where: { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }) {
+                    needsPause = true
+                }
                 let outcomes = try await write(families, &writer)
-                state.written.formUnion(outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
+                state.written.formUnion(
+                    outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
                 state.ownRevisions = Set(writer.revisions)
                 for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) { warn(step.text) }
                 if !outcomes.contains(where: { $0.status == .conflict }) { break }

@@ -76,7 +76,9 @@ final class RevertPlan {
         return try await save(header) { write in try await source.visitPages { try write($0) } }
     }
 
-    static func save(_ header: Header, pages: (_ write: (RevertPage) throws -> Void) async throws -> Void) async throws -> RevertPlan {
+    static func save(_ header: Header, pages: (_ write: (RevertPage) throws -> Void) async throws -> Void) async throws
+        -> RevertPlan
+    {
         let directory = ProcessInfo.processInfo.environment["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/var/tmp"
         let path = "\(directory)/etclite-revert-\(String(UInt64.random(in: 0...UInt64.max), radix: 16))"
         func failure() -> CommandError {

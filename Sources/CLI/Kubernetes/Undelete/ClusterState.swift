@@ -5,7 +5,10 @@ import History
 package struct ClusterState {
     /// Those of `keysToRead` that exist.
     package var states: [ObjectKey: KeyState] = [:] {
-        didSet { activeContainers = Set(states.filter { $0.key.isContainer && ObjectMetadata($0.value.value)?.deletionTimestamp == nil }.keys) }
+        didSet {
+            activeContainers = Set(
+                states.filter { $0.key.isContainer && ObjectMetadata($0.value.value)?.deletionTimestamp == nil }.keys)
+        }
     }
     /// The objects that this run has written. It never writes one twice, which could undo another client's deletion.
     package var written: Set<ObjectKey> = []
@@ -48,7 +51,8 @@ package struct ClusterState {
     /// A reference does not say whether the owner has a namespace.
     private func possibleKeys(of owner: ObjectMetadata.Owner, from dependent: ObjectKey) -> [ObjectKey] {
         let (isBuiltIn, kind) = (["", "apps", "batch"].contains(owner.group), owner.kind.lowercased())
-        guard let resource = isBuiltIn ? (kind.hasSuffix("s") ? kind : kind + "s") : plurals["\(owner.group)/\(owner.kind)"] else {
+        guard let resource = isBuiltIn ? (kind.hasSuffix("s") ? kind : kind + "s") : plurals["\(owner.group)/\(owner.kind)"]
+        else {
             return []
         }
         return [dependent.namespace, ""].map {
@@ -89,7 +93,9 @@ package struct ClusterState {
             return "its reclaim policy is Delete, so its storage may be gone"
         }
         guard let key = Self.volume(ofClaim: item) else { return nil }
-        guard let state = states[key] else { return "its volume \(key.name) is gone, and probably its storage; the claim will be Lost" }
+        guard let state = states[key] else {
+            return "its volume \(key.name) is gone, and probably its storage; the claim will be Lost"
+        }
         guard let volume = KubernetesObject(state.value) else { return nil }
         if let holder = volume.tree.member("spec", "claimRef", "uid")?.scalarText, holder != item.node.metadata?.uid {
             return "its volume \(key.name) belongs to another claim now"

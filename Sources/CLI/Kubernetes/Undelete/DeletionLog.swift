@@ -64,7 +64,9 @@ package struct DeletionLog {
     @discardableResult
     package mutating func add(_ change: KeyChange) -> Bool {
         guard let key = ObjectKey(change.key, prefix: prefix), !key.isEphemeral else { return false }
-        let (old, new) = (change.before.map { ObjectNode(key, value: $0.value) }, change.after.map { ObjectNode(key, value: $0.value) })
+        let (old, new) = (
+            change.before.map { ObjectNode(key, value: $0.value) }, change.after.map { ObjectNode(key, value: $0.value) }
+        )
         // Turning on the encryption hides a UID, but does not change it.
         let isGone = new == nil || Set([old?.metadata?.uid, new?.metadata?.uid].compactMap { $0 }).count > 1
         let previous = positions[key]?.last
@@ -75,7 +77,9 @@ package struct DeletionLog {
         } else if isGone, let previous {
             removals[previous].removedAt = removals[previous].removedAt ?? change.index
         } else if let new, !new.isTerminating, old?.isTerminating != false {
-            guard let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new.metadata?.uid }) else { return false }
+            guard let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new.metadata?.uid }) else {
+                return false
+            }
             removals[own].returnedAt = change.index
         } else {
             guard let old, let kept = new?.metadata?.owners.map(\.uid), !old.isTerminating else { return false }
@@ -106,7 +110,9 @@ package struct DeletionLog {
             }
             var causes = index.containers(of: node).map { cause($0, isContainer: true) }
             if let service = node.service.flatMap({ index[$0] }) { causes.append(cause(service, isContainer: false)) }
-            let owners = node.owners.compactMap { index.position(of: $0, from: node.key) }.compactMap { cause($0, isContainer: false) }
+            let owners = node.owners.compactMap { index.position(of: $0, from: node.key) }.compactMap {
+                cause($0, isContainer: false)
+            }
             if owners.count == node.owners.count { causes.append(owners.max()) }
             let number = causes.compactMap { $0 }.min() ?? deletions.count
             if number == deletions.count { deletions.append(Deletion(removals: [], keys: [])) }
@@ -141,7 +147,9 @@ extension [ObjectNode] {
         let index = ObjectIndex(self)
         var children: [ObjectKey: [ObjectKey]] = [:]
         for node in self {
-            for parent in index.owners(of: node) + index.containers(of: node) { children[self[parent].key, default: []].append(node.key) }
+            for parent in index.owners(of: node) + index.containers(of: node) {
+                children[self[parent].key, default: []].append(node.key)
+            }
         }
         var (found, seen, next) = ([root], Set([root]), 0)
         while next < found.count {

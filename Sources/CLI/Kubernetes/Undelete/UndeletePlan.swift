@@ -48,7 +48,9 @@ package struct UndeletePlan {
     ///   - before: The states just before the deletion began. Later ones may show the work of finalizers.
     ///   - restoresRepeated: Whether to restore objects that came back and were deleted again.
     package init(_ deletion: Deletion, before: [ObjectKey: KeyState], restoresRepeated: Bool = false) {
-        func item(_ key: ObjectKey, _ target: KeyState, _ change: KeyChange, isOrphan: Bool = false, isRepeated: Bool = false) -> Item {
+        func item(_ key: ObjectKey, _ target: KeyState, _ change: KeyChange, isOrphan: Bool = false, isRepeated: Bool = false)
+            -> Item
+        {
             Item(
                 node: ObjectNode(key, value: target.value), target: target, change: change, verdict: .restore, isOrphan: isOrphan,
                 isRepeated: isRepeated)
@@ -57,7 +59,8 @@ package struct UndeletePlan {
             before[removal.node.key].map { item(removal.node.key, $0, removal.change, isRepeated: removal.isRepeated) }
         }
         let orphans = deletion.orphans.compactMap { key, change in change.before.map { item(key, $0, change, isOrphan: true) } }
-        items = removed.prefix(1) + (removed.dropFirst() + orphans).sorted { $0.change.key.lexicographicallyPrecedes($1.change.key) }
+        items =
+            removed.prefix(1) + (removed.dropFirst() + orphans).sorted { $0.change.key.lexicographicallyPrecedes($1.change.key) }
         (order, index, self.restoresRepeated) = (WriteOrder(items.map(\.node)), ObjectIndex(items.map(\.node)), restoresRepeated)
     }
 
@@ -114,7 +117,8 @@ package struct UndeletePlan {
 
     private func obstacle(_ item: Item, _ cluster: ClusterState) -> Verdict? {
         func isBack(_ position: Int) -> Bool { items[position].verdict.isWrite || items[position].verdict == .present }
-        for container in item.key.containers where index[container].map(isBack) != true && !cluster.activeContainers.contains(container) {
+        for container in item.key.containers
+        where index[container].map(isBack) != true && !cluster.activeContainers.contains(container) {
             return .needsContainer(container)
         }
         let absent = item.node.owners.filter { owner in
