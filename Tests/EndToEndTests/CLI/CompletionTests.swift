@@ -43,6 +43,7 @@ struct CompletionTests {
             // A flag's value must not be mistaken for a command.
             (["etcdctl", "--endpoints", "member", "ro"], ["role"]), (["etcdctl", "completion", "f"], ["fish"]),
             (["etcdctl", "--endpoints", ""], []),
+            (["etclitectl", "kube", "get", "--so"], ["--source"]), (["etclitectl", "kube", "get", "-o", "y"], ["yaml"]),
         ] { #expect(try Self.completions(words, "_etclitectl", client) == expected, "\(words)") }
         for (words, expected) in [
             (["etcd", "--initial-cluster-s"], ["--initial-cluster-state"]),

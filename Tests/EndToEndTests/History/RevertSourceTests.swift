@@ -16,9 +16,11 @@ struct RevertSourceTests {
         try store.ctl("del", "/app/a", "/app/c")
         try store.put(["/app/c": "wrong", "/app/d": "wrong", "/app/e": "wrong", "/app/f": "wrong"])
         try store.v2.awaitArchived()
-        try store.server.stop()
-        try FileManager.default.copyItem(atPath: files("archive"), toPath: files("old"))
-        try store.server.restart()
+        let timeline = try #require(HistoryFiles.timelines(in: files("archive")).first)
+        try FileManager.default.createDirectory(atPath: files("old"), withIntermediateDirectories: true)
+        for name in timeline.closed {
+            try FileManager.default.copyItem(atPath: timeline.path + "/" + name, toPath: files("old/" + name))
+        }
         // The same value, written again, is newer too.
         let newer = ["/app/b": "newer", "/app/e": "wrong", "/app/g": "newer"]
         try store.put(newer)
