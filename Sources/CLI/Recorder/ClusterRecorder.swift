@@ -161,8 +161,17 @@ package final class ClusterRecorder {
     // MARK: Watching
 
     private func follow(_ source: EtcdSource, into store: RecordingStore) throws {
+        while !isStopping() {
+            do { try watch(source, into: store, inFragments: false) } catch RecorderError.needsFragments {
+                try watch(source, into: store, inFragments: true)
+            }
+        }
+    }
+
+    /// A watch in fragments returns once it has caught up.
+    private func watch(_ source: EtcdSource, into store: RecordingStore, inFragments: Bool) throws {
         let (feed, start) = (WatchFeed(), WallClock.monotonic)
-        let tasks = feed.start(source, from: store.revision + 1, status: status)
+        let tasks = feed.start(source, from: store.revision + 1, inFragments: inFragments, status: status)
         defer { for task in tasks { task.cancel() } }
         var (open, heardAt) = (RevisionBuilder?.none, start)
         while !isStopping() {
@@ -176,7 +185,10 @@ package final class ClusterRecorder {
                 maxSilence = min(2 * maxSilence, 600 * Self.second)
                 throw RecorderError.interrupted("the watch is silent although the cluster has changed")
             }
-            if now - start > 5 * Self.second { backoff = 0 }
+            if now - start > 5 * Self.second {
+                backoff = 0
+                if inFragments, message == nil, open == nil, status.sourceRevision <= store.revision { return }
+            }
             if now - compactedAt >= Self.compactionInterval {
                 compactedAt = now
                 try store.compact()

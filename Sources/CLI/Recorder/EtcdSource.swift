@@ -4,6 +4,7 @@ import GRPCTransport
 import HTTPTransport
 import MVCC
 import NIOCore
+import StorageFiles
 import SwiftProtobuf
 import Synchronization
 import TLS
@@ -22,6 +23,8 @@ final class EtcdSource: Sendable {
     /// As a key, the first one; as the end of a range, no bound.
     private static let zero = Data([0])
     private static let maxMessageBytes = 32 << 20
+    /// Decoded events take several times as much memory.
+    private static let maxWholeBytes = Failpoint.limit("ETCLITE_RECORDER_WHOLE_BYTES", otherwise: 8 << 20)
     private static let pageBytes = 2 << 20
     private static let maxPageKeys: Int64 = 2048
     /// Stands for the TTL of a lease that had ended before the recorder could ask for it.
@@ -90,12 +93,19 @@ final class EtcdSource: Sendable {
     }
 
     /// Passes on the encoded responses of a watch on all keys.
-    func watch(from revision: Int64, _ consume: ([UInt8]) async throws -> Void) async throws {
+    ///
+    /// - Parameter inFragments: A last resort: etcd's time for a fragment is quadratic in its events, 28 s for 100,000 deletions.
+    func watch(from revision: Int64, inFragments: Bool, _ consume: ([UInt8]) async throws -> Void) async throws {
         var request = Etcdserverpb_WatchRequest()
         request.createRequest = .with {
-            ($0.key, $0.rangeEnd, $0.startRevision, $0.fragment) = (Self.zero, Self.zero, revision, true)
+            ($0.key, $0.rangeEnd, $0.startRevision, $0.fragment) = (Self.zero, Self.zero, revision, inFragments)
         }
-        try await send("Watch/Watch", request, seconds: nil, consume)
+        do {
+            try await send("Watch/Watch", request, seconds: nil) { message in
+                guard inFragments || message.count <= Self.maxWholeBytes else { throw RecorderError.needsFragments }
+                try await consume(message)
+            }
+        } catch GRPCClient.Failure.invalidResponse where !inFragments { throw RecorderError.needsFragments }
     }
 
     /// Throws unless all responses come from one cluster, which a load balancer does not ensure.

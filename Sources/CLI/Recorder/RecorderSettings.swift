@@ -17,12 +17,14 @@ package struct RecorderSettings: Sendable {
 /// The reason why a connection's recording has ended. The recorder tries again after each.
 enum RecorderError: Error, CustomStringConvertible {
     case interrupted(String)
+    case needsFragments
     /// The next revision cannot be recorded as etcd has it, so that only a new listing gets past it.
     case unrecordable(String)
 
     var description: String {
         switch self {
         case .interrupted(let text), .unrecordable(let text): text
+        case .needsFragments: "a response is too large without fragments"
         }
     }
 }

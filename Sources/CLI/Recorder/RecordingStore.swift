@@ -19,6 +19,8 @@ final class RecordingStore {
         let error = Mutex<StorageError?>(nil)
     }
 
+    /// Without a client, the history would attribute each change to the cluster itself.
+    private static let client = Array("unknown".utf8)
     private static let commitNanoseconds = HistorySettings.second / 5
     private static let checkpointNanoseconds = 5 * HistorySettings.second
     private static let sweepNanoseconds = HistorySettings.second / 10
@@ -110,7 +112,7 @@ final class RecordingStore {
 
     @discardableResult
     private func apply(_ command: MVCCCommand) throws -> AppliedOutcome {
-        let payload = MVCCCodec.encode(command, time: WallClock.systemTime, client: [], request: 0)
+        let payload = MVCCCodec.encode(command, time: WallClock.systemTime, client: Self.client, request: 0)
         let entry = LogEntry(index: index.next, term: log.hardState.term, payload: payload)
         pending.append(entry)
         try reader.beginRead()

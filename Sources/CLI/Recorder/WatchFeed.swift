@@ -16,11 +16,11 @@ final class WatchFeed: Sendable {
     private let state = Mutex(State())
 
     /// Returns the tasks, which the caller cancels.
-    func start(_ source: EtcdSource, from revision: Int64, status: RecorderStatus) -> [Task<Void, Never>] {
+    func start(_ source: EtcdSource, from revision: Int64, inFragments: Bool, status: RecorderStatus) -> [Task<Void, Never>] {
         let watch = spawn {
             // This renews an expired token, for which etcd would cancel the watch.
             _ = try await source.readHead()
-            try await source.watch(from: revision) { try await self.add($0) }
+            try await source.watch(from: revision, inFragments: inFragments) { try await self.add($0) }
             throw RecorderError.interrupted("the server has ended the watch")
         }
         let probe = spawn {

@@ -147,7 +147,7 @@ final class RecorderTests {
         for start in stride(from: 1000, to: 2200, by: 100) {
             try call("kv/txn", ["success": (start..<start + 100).map { put("k\($0)\(padding)", lease: $0 % 7 < 2 ? 1 : 0) }])
         }
-        try record(environment: ["ETCLITE_LARGE_DELETION_KEYS": "200"])
+        try record(environment: ["ETCLITE_LARGE_DELETION_KEYS": "200", "ETCLITE_RECORDER_WHOLE_BYTES": "500000"])
         try catchUp()
         try call("lease/revoke", ["ID": 1])
         try write(put("k1500"), delete("k1003", upTo: "k1500"), delete("k1500a", upTo: "k2197"), put("z"))
@@ -243,7 +243,7 @@ final class RecorderTests {
         try write(put("/app/a", "three"), delete("/app/b"))
         #expect(try eventually { try sql("SELECT compacted, (SELECT count(*) FROM leases) FROM state") == "4|0\n" })
         #expect(try sql("SELECT value, created, modified, version FROM v3_keys") == "three|2|4|3\n")
-        #expect(try tool("history", directory, "--v3", "/app/a").contains("two"))
+        #expect(try tool("history", directory, "--v3", "/app/a").contains(#/unknown .*"two"/#))
         #expect(try tool("get", directory, "--v3", "/app/a", "--at", "@2") == "one\n")
         #expect(try tool("du", directory, "--v3").contains("/app/"))
         let view = try BrowserView(directory, in: testDir)

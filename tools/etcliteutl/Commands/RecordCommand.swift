@@ -1,5 +1,6 @@
 import ArgumentParser
 import Discovery
+import FoundationEssentials
 import Glibc
 import GoCompat
 import HTTPTransport
@@ -70,7 +71,7 @@ struct RecordCommand: ParsableCommand {
         do {
             let recorder = try ClusterRecorder(
                 settings, loop: loop, isStopping: { isStopping.load(ordering: .relaxed) },
-                report: { Output.standardError("\(TimestampFormat.format(Int64(time(nil)) * HistorySettings.second)) \($0)") })
+                report: { Output.standardError("\(TimestampFormat.format(Int64(Date().timeIntervalSince1970 * 1e9))) \($0)") })
             let listener = try listenMetricsUrls.map { try serve(recorder.status, at: $0, on: loop) }
             defer { withExtendedLifetime(listener) {} }
             try recorder.run()
