@@ -215,7 +215,7 @@ let targets: [Target] = [
     tests("CodecTests", ["TestSupport", "Members", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
     tests(
         "ReplicaCoreTests", ["TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
-    tests("PresentationTests", ["GoCompat", "Presentation", "History", "MVCC"]),
+    tests("PresentationTests", ["GoCompat", "Kubernetes", "Presentation", "History", "MVCC"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests(
@@ -290,7 +290,7 @@ let targets: [Target] = [
         "EndToEndTests",
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
-            "SQLite", "V2Store", "Codec", "etclite",
+            "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "etclite",
         ] + nio,
         exclude: ["Clients", "Upgrade/prerelease.tar.gz"]),
     .target(
@@ -299,6 +299,7 @@ let targets: [Target] = [
             "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport",
             "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", protobuf,
+            "GoCompat", "Kubernetes", "Presentation",
         ] + nio + nioTLS + certificates,
         path: "Tests/FuzzTargets", swiftSettings: settings),
     program("fuzzer", ["FuzzTargets"], path: "tools/fuzzer"),

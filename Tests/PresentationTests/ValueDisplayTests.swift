@@ -2,21 +2,6 @@ import GoCompat
 import Presentation
 import Testing
 
-func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
-
-/// Encodes a length-delimited protobuf field.
-private func field(_ number: Int, _ parts: [UInt8]...) -> [UInt8] {
-    func varint(_ value: Int) -> [UInt8] { value < 0x80 ? [UInt8(value)] : [UInt8(value & 0x7f | 0x80)] + varint(value >> 7) }
-    let body = parts.flatMap { $0 }
-    return varint(number << 3 | 2) + varint(body.count) + body
-}
-
-private func field(_ number: Int, _ text: String) -> [UInt8] { field(number, bytes(text)) }
-
-private func stored(kind: String, _ body: [UInt8]) -> [UInt8] {
-    bytes("k8s\0") + field(1, field(1, "v1"), field(2, kind)) + field(2, body)
-}
-
 @Suite("Displaying values")
 struct ValueDisplayTests {
     private let configMap = stored(
@@ -25,15 +10,13 @@ struct ValueDisplayTests {
             1, field(1, "web"), field(2, ""), field(3, "shop"), field(8, [0x08, 60]), field(11, field(1, "app"), field(2, "a")))
             + field(2, field(1, "conf"), field(2, "one\ntwo\n")) + field(2, field(1, "empty"), field(2, "")))
 
-    @Test func kubernetesObjectIsNamedAndShownAsATree() {
+    @Test func kubernetesObjectIsNamedAndShownAsYAML() {
         let display = ValueDisplay(configMap)
         #expect(display.format == .kubernetes && display.summary == "v1 ConfigMap shop/web (\(configMap.count) B)")
         #expect(
             display.lines == [
-                "apiVersion: v1", "kind: ConfigMap", "metadata:", "  name: web", "  namespace: shop",
-                "  creationTimestamp: 1970-01-01T00:01:00Z", "  labels:", "    app: a", "data:", "  conf: |", "    one",
-                "    two",
-                "  empty: \"\"",
+                "apiVersion: v1", "data:", "  conf: |", "    one", "    two", "  empty: \"\"", "kind: ConfigMap", "metadata:",
+                "  creationTimestamp: \"1970-01-01T00:01:00Z\"", "  labels:", "    app: a", "  name: web", "  namespace: shop",
             ])
     }
 
@@ -41,7 +24,7 @@ struct ValueDisplayTests {
         // "hi" is also a well-formed message: field 13 with the value 105.
         let display = ValueDisplay(
             stored(kind: "Thing", field(2, field(1, "hi"), [0x10, 7], [0x1d, 1, 0, 0, 0], field(4, [0, 255]))))
-        #expect(display.lines.dropFirst(2).prefix(5) == ["2:", "  1: hi", "  2: 7", "  3: 0x00000001", "  4: (2 bytes)"])
+        #expect(display.lines.prefix(5) == [#""2":"#, #"  "1": hi"#, #"  "2": 7"#, #"  "3": "0x00000001""#, #"  "4": "0x00ff""#])
     }
 
     @Test func customResourceIsNamed() {
@@ -97,7 +80,7 @@ struct ValueDisplayTests {
 
     @Test func depthAndLengthAreBounded() {
         let nested = (0..<2000).reduce(bytes("x")) { inner, _ in field(2, inner) }
-        #expect(ValueDisplay(stored(kind: "Deep", nested)).lines.allSatisfy { $0.utf8.count < 120 })
+        #expect(ValueDisplay(stored(kind: "Deep", nested)).lines.count < 30)
         #expect(ValueDisplay(bytes(String(repeating: "[", count: 100_000))).format == .text)
         let lines = ValueDisplay(bytes(String(repeating: "\n", count: 60_000))).lines
         #expect(lines.count == 50_001 && lines.last?.contains("not shown") == true)

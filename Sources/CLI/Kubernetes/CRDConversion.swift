@@ -10,11 +10,9 @@ enum CRDConversion {
     /// Bounds the result, in which each version has a copy of the shared fields.
     private static let maxBytes = 16 << 20
 
-    /// Returns any other object as it is, and nil if the result could be too large.
+    /// Returns nil if the result could be too large.
     static func convertToV1(_ tree: JSONValue, storedBytes: Int) -> JSONValue? {
-        guard tree.member("apiVersion")?.scalarText == "apiextensions.k8s.io/v1beta1", var spec = tree.member("spec"),
-            var versions = spec.member("versions")?.elements
-        else { return tree }
+        guard var spec = tree.member("spec"), var versions = spec.member("versions")?.elements else { return tree }
         guard versions.count * storedBytes <= maxBytes else { return nil }
         for (name, nameInVersion) in sharedFields {
             guard let value = spec.member(name) else { continue }

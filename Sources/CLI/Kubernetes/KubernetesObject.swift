@@ -24,7 +24,9 @@ package struct KubernetesObject: Sendable {
     ///
     /// - Parameter modRevision: The key's, which becomes `resourceVersion`. Kubernetes does not store that field.
     package init?(_ value: [UInt8], modRevision: Int64? = nil, options: Options = Options()) {
-        guard let metadata = ObjectMetadata(value), var tree = ObjectDecoder.decode(value) else { return nil }
+        guard let metadata = ObjectMetadata(value), let stored = ObjectDecoder.decode(value),
+            var tree = ServedForm.convert(stored, storedBytes: value.count)
+        else { return nil }
         if var fields = tree.member("metadata") {
             if !options.showsManagedFields { fields = fields.setting("managedFields", to: nil) }
             if let modRevision { fields = fields.setting("resourceVersion", to: JSONValue(String(modRevision))) }

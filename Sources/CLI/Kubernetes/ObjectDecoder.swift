@@ -1,6 +1,6 @@
 import GoCompat
 
-/// Converts a stored object to the JSON that kube-apiserver serves, by the rules of Go's `encoding/json`.
+/// Converts a stored object to JSON, by the rules of Go's `encoding/json`.
 ///
 /// A field that `APITypes` lacks, or whose bytes do not fit its type, appears under its number.
 struct ObjectDecoder {
@@ -25,7 +25,7 @@ struct ObjectDecoder {
             let tree = decoder.decodeMessage(message, APITypes.fields(apiVersion: apiVersion, kind: kind))
             guard decoder.remainingFields >= 0 else { return nil }
             return tree.setting("apiVersion", to: JSONValue(apiVersion)).setting("kind", to: JSONValue(kind))
-        case .json: return parseJSON(value).flatMap { CRDConversion.convertToV1($0, storedBytes: value.count) }
+        case .json: return parseJSON(value)
         case .encrypted, nil: return nil
         }
     }

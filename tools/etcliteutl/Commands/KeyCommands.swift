@@ -66,9 +66,9 @@ struct GetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "Print the value of a v2 key, or of a v3 key with --v3.",
         discussion: """
-            Kubernetes objects are shown as a tree of fields, and JSON is indented. Other values are printed as they are, with a \
-            newline; on a terminal, binary ones as a hexadecimal dump. With --json, also prints the key's metadata. Only writes \
-            that are known to be committed are included.
+            Kubernetes objects are shown as YAML without Secret data, and JSON is indented. Other values are printed as they are, \
+            with a newline; on a terminal, binary ones as a hexadecimal dump. With --json, also prints the key's metadata. Only \
+            writes that are known to be committed are included.
             """)
 
     @OptionGroup var target: KeySource
@@ -89,13 +89,13 @@ struct GetCommand: ParsableCommand {
 
     func run() throws {
         try target.read(.keys(at: at), common) { view in
-            guard let value = try read(KeyListing(view, at: at)) else { return }
-            if raw { Output.write(value) } else { Output.print(value: value) }
+            guard let (value, modRevision) = try read(KeyListing(view, at: at)) else { return }
+            if raw { Output.write(value) } else { Output.print(value: value, modRevision: modRevision) }
         }
     }
 
     /// Returns the value; nil if it was printed as JSON.
-    private func read(_ listing: KeyListing) throws -> [UInt8]? {
+    private func read(_ listing: KeyListing) throws -> (value: [UInt8], modRevision: Int64?)? {
         let (path, key) = (TreePath(clean: KeySpace.v2.key(self.path)), KeySpace.v3.key(self.path))
         let notFound = "\(target.isV3 ? KeyFormat.format(key) : Output.escaped(path)): key not found"
         if target.isV3 {
@@ -103,7 +103,7 @@ struct GetCommand: ParsableCommand {
                 let hint = (try? listing.node(at: path)) == nil ? "" : "; it exists in the v2 store: omit --v3"
                 throw RecoveryError.rejected(notFound + hint)
             }
-            guard common.json else { return state.value }
+            guard common.json else { return (state.value, state.modified) }
             Output.print(json: KeyJSON(state))
             return nil
         }
@@ -118,7 +118,7 @@ struct GetCommand: ParsableCommand {
             return nil
         }
         guard !node.isDirectory else { throw RecoveryError.rejected("\(path.text): is a directory") }
-        return node.value
+        return (node.value, nil)
     }
 }
 

@@ -12,8 +12,8 @@ enum Output {
     private static func line(_ text: String) -> [UInt8] { Array((SafeText.printable(text) + "\n").utf8) }
 
     /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe on a terminal.
-    static func print(value: [UInt8]) {
-        let display = ValueDisplay(value)
+    static func print(value: [UInt8], modRevision: Int64?) {
+        let display = ValueDisplay(value, modRevision: modRevision)
         let isSafe = isatty(STDOUT_FILENO) == 0 || KeyFormat.isText(value, allowing: ["\n", "\t"])
         if [.text, .binary].contains(display.format), isSafe { return write(value + [UInt8(ascii: "\n")]) }
         print(display.text)
