@@ -230,10 +230,24 @@ package final class Segment {
 
     /// Visits the log index of each of the same changes, in any order, without reading values.
     package func visitChangeIndexes(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (UInt64, _ isRemoval: Bool) -> Void
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64,
+        _ body: (UInt64, _ isRemoval: Bool) -> Void
     ) throws(StorageError) {
         try select(#"key, "index", created IS NULL"#, keys, start, end, "") { row in
-            if keys.subtree == nil || keys.contains(row.bytes(0)) { body(UInt64(clamping: row.integer(1)), row.integer(2) != 0) }
+            if keys.subtree == nil || keys.contains(row.bytes(0)), isVisible?(row.bytes(0)) ?? true {
+                body(UInt64(clamping: row.integer(1)), row.integer(2) != 0)
+            }
+            return true
+        }
+    }
+
+    /// Visits the key of each selected removal, in any order, without reading values.
+    package func visitRemovedKeys(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([UInt8]) -> Void)
+        throws(StorageError)
+    {
+        try select("key", keys, start, end, "AND created IS NULL") { row in
+            let key = row.bytes(0)
+            if keys.contains(key) { body(key) }
             return true
         }
     }

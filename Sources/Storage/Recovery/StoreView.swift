@@ -141,10 +141,21 @@ package final class StoreView {
             if isRemoval { result[offset].removed += 1 } else { result[offset].written += 1 }
         }
         try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-            try segment.visitChangeIndexes(of: keys, after: start, upTo: end, add)
+            try segment.visitChangeIndexes(of: keys, where: recorded.isVisible, after: start, upTo: end, add)
             return true
         }
         return result
+    }
+
+    /// Visits the key of each selected removal, in any order, without reading values.
+    package func visitRemovedKeys(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([UInt8]) -> Void)
+        throws(HistoryError)
+    {
+        guard start < end else { return }
+        try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            try segment.visitRemovedKeys(of: keys, after: start, upTo: end, body)
+            return true
+        }
     }
 
     // MARK: Keys
