@@ -198,7 +198,7 @@ let targets: [Target] = [
         dependencies: [
             "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
             "V2Store", "MVCC",
-            "HTTPTransport", "TLS", "Manual", "History", "Presentation", "Discovery", argumentParser,
+            "HTTPTransport", "TLS", "Manual", "History", "Kubernetes", "Presentation", "Discovery", argumentParser,
         ]
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },

@@ -1,48 +1,6 @@
 import Foundation
 import Testing
 
-/// A running `etcliteutl ui`.
-struct BrowserView {
-    let child: Child
-    let port: UInt16
-    let token: String
-    private let testDir: TestDirectory
-
-    init(_ source: String, in testDir: TestDirectory) throws {
-        let child = try Child(Program.offlineTool, ["ui", source], output: testDir("ui.log"))
-        _ = eventually { child.text.contains("Ctrl-C") || child.termination != nil }
-        let match = try #require(child.text.firstMatch(of: #/http://127\.0\.0\.1:(\d+)/([0-9a-f]{32})/\n/#), "\(child.text)")
-        (self.child, self.testDir, port, token) = (child, testDir, try #require(UInt16(match.1)), String(match.2))
-    }
-
-    func request(_ path: String) throws -> HTTPClient.Response { try HTTPClient(port: port).request("GET", "/\(token)/\(path)") }
-
-    func query(_ path: String) throws -> [String: Any] {
-        let response = try request("api/" + path)
-        return try #require(try? JSONSerialization.jsonObject(with: Data(response.body)) as? [String: Any], "\(response.text)")
-    }
-
-    /// One field of each item of a list, from all of its pages.
-    func list(_ path: String, _ field: String) throws -> [String] {
-        var (values, from) = ([String](), "")
-        while true {
-            let page = try query(path + from)
-            values += try #require(page["items"] as? [[String: Any]]).compactMap { $0[field] as? String }
-            guard let next = page["next"] as? String else { return values }
-            from = "&from=" + next
-        }
-    }
-
-    func index(_ when: String) throws -> Int { try #require(query("resolve?when=" + when)["index"] as? Int) }
-
-    /// The document after Chromium has run the page's script.
-    func document(_ fragment: String) throws -> String {
-        let flags = ["--headless", "--no-sandbox", "--disable-gpu", "--user-data-dir=" + testDir("chromium")]
-        let address = "http://127.0.0.1:\(port)/\(token)/#\(fragment)"
-        return try Run("chromium", flags + ["--virtual-time-budget=60000", "--dump-dom", address], seconds: 180).text
-    }
-}
-
 @Suite("The browser view")
 struct BrowserViewTests {
     private let testDir: TestDirectory
@@ -117,6 +75,23 @@ struct BrowserViewTests {
         let summaries = names.map { "(none) -> \"\($0)\"" }
         #expect(try view.list("history?prefix=/n/", "summary") == summaries.reversed())
         #expect(try view.list("since?prefix=/n/&at=\(view.index("@5"))", "summary") == summaries)
+    }
+
+    @Test func searchListsExistingAndDeletedKeysOnceAcrossPages() throws {
+        let keys = (100..<340).map { "/n/\($0)" }
+        for part in [keys[120...], keys[..<120]] {
+            _ = try #require(try client.call("kv/txn", ["success": part.map { ["request_put": ["key": V3JSONClient.base64($0)]] }]))
+        }
+        for (start, end) in [("/n/290", "/n/330"), ("/n/110", "/n/200")] {
+            _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64(start), "range_end": V3JSONClient.base64(end)])
+        }
+        _ = try client.put("/n/150", "again")
+        let view = try BrowserView(testDir("data"), in: testDir)
+        #expect(try view.list("search?text=/n/", "label") == keys)
+        #expect(try view.query("search?text=/n/")["next"] as? String == "/n/300")
+        #expect(try view.list("search?text=/n/", "status").count == 129)
+        let deleted = try view.query("value?key=/app/a")
+        #expect(deleted["text"] as? String == "two" && deleted["warning"] != nil)
     }
 
     @Test func backupShowsItsLastState() throws {

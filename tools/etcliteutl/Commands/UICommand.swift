@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import HTTPTransport
+import Kubernetes
 import NIOCore
 import NIOPosix
 import Recovery
@@ -22,11 +23,15 @@ struct UICommand: ParsableCommand {
     @Option(help: "The port to listen on (default: any free one).")
     var port: UInt16?
 
+    @Option(help: "The --etcd-prefix of kube-apiserver.")
+    var etcdPrefix = ObjectKey.defaultPrefix
+
     func run() throws {
         let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         let token = UIResponder.makeToken()
-        let listener = try loop.submit { [source, timeline] in
-            let responder = try UIResponder(source: source, timeline: timeline, token: token)
+        let shown = UISource(path: source, timeline: timeline, layout: ObjectLayout(prefix: etcdPrefix))
+        let listener = try loop.submit {
+            let responder = try UIResponder(source: shown, token: token)
             var limits = HTTPServerLimits()
             (limits.maxConnections, limits.maxBodyBytes) = (256, 0)
             return NIOLoopBound(Listener(responder: responder, limits: limits, loop: loop), eventLoop: loop)

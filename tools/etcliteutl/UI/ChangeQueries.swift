@@ -1,5 +1,6 @@
 import GoCompat
 import History
+import Kubernetes
 import Presentation
 
 /// The page's queries for lists of changes.
@@ -10,6 +11,10 @@ struct ChangeQueries {
     private static let limit = PageLimit(items: 50, bytes: 8 << 20)
     /// A filtered list returns after this many pages of differences, and the page offers to continue it.
     private static let maxPages = 20
+    /// A list also returns after it has folded this many heartbeats of nodes, each of which must be decoded.
+    private static let maxFolded = 450
+    /// The most log entries whose changes are read in order to keep the last few.
+    private static let maxSpan: UInt64 = 50_000
 
     let scope: UIScope
 
@@ -20,12 +25,17 @@ struct ChangeQueries {
         let numbers = cursor?.split(separator: ".").compactMap { UInt64($0) } ?? []
         let end = numbers.first ?? (scope.isPrefix ? scope.index : scope.window.upperBound)
         // One more than a page shows whether there is another.
-        var found = try newestChanges(upTo: end, offset: Int(clamping: numbers.last ?? .max), limit: Self.limit.items + 1)
-        let isComplete = found.count <= Self.limit.items && found.reduce(0) { $0 + $1.change.bytes } < Self.limit.bytes
-        found = Array(found.prefix(Self.limit.items))
-        let next = isComplete ? nil : found.last.map { JSONValue("\($0.change.index).\($0.offset)") }
-        return UIScope.page(
-            found.map { row(KeyDifference(before: $0.change.before, last: $0.change), $0.change.action.name) }, next: next)
+        let count = Self.limit.items + 1 + (scope.layout == nil ? 0 : Self.maxFolded)
+        let found = try newestChanges(upTo: end, offset: Int(clamping: numbers.last ?? .max), limit: count)
+        var (rows, used) = ([JSONValue](), 0)
+        for (change, _) in found.prefix(count - 1) where rows.count < Self.limit.items {
+            let difference = KeyDifference(before: change.before, last: change)
+            if !scope.folds(difference) { rows.append(row(difference, scope.layout == nil ? change.action.name : difference.kind)) }
+            used += 1
+        }
+        let isComplete = used == found.count && found.reduce(0) { $0 + $1.change.bytes } < Self.limit.bytes
+        let next = isComplete ? nil : found.prefix(used).last.map { JSONValue("\($0.change.index).\($0.offset)") }
+        return UIScope.page(rows, next: next)
     }
 
     /// Returns the last changes before the one at `end` and `offset`, newest first. It returns fewer than `limit` only if there are
@@ -50,37 +60,37 @@ struct ChangeQueries {
                 return true
             }
             found += kept.reversed()
-            (upper, span) = (lower, min(span, .max / 4) * 4)
+            (upper, span) = (lower, min(span * 4, Self.maxSpan))
         }
         return found
     }
 
     /// The differences between the moment and the end of its window.
     func differences(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
-        try page(after: scope.index, upTo: scope.window.upperBound, from: start) { $0.isUnchanged ? nil : row($0, $0.kind) }
+        try page(after: scope.index, upTo: scope.window.upperBound, from: start) { $0.isUnchanged ? nil : ($0, $0.kind) }
     }
 
     /// The keys whose last change in the window removed them.
     func deletedKeys(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
         try page(after: scope.window.lowerBound, upTo: scope.window.upperBound, from: start) {
-            $0.after == nil ? row(KeyDifference(before: $0.last.before, last: $0.last), $0.last.action.name) : nil
+            $0.after == nil ? (KeyDifference(before: $0.last.before, last: $0.last), $0.last.action.name) : nil
         }
     }
 
-    private func page(after first: UInt64, upTo last: UInt64, from start: [UInt8]?, _ makeRow: (KeyDifference) -> JSONValue?)
+    private func page(after first: UInt64, upTo last: UInt64, from start: [UInt8]?, _ select: (KeyDifference) -> (KeyDifference, String)?)
         throws(HistoryError) -> JSONValue
     {
-        var (rows, bytes, next) = ([JSONValue](), 0, start ?? [] as [UInt8]?)
+        var (rows, bytes, folded, next) = ([JSONValue](), 0, 0, start ?? [] as [UInt8]?)
         for _ in 0..<Self.maxPages {
             guard let key = next else { break }
             let page = try scope.changes.differences(
                 of: scope.keys.resuming(at: key), after: first, upTo: last, limit: PageLimit())
             for difference in page.differences {
-                if rows.count == Self.limit.items || bytes >= Self.limit.bytes {
+                if rows.count == Self.limit.items || bytes >= Self.limit.bytes || folded == Self.maxFolded {
                     return UIScope.page(rows, next: UIQuery.encode(difference.key))
                 }
-                guard let row = makeRow(difference) else { continue }
-                rows.append(row)
+                guard let (shown, label) = select(difference) else { continue }
+                if scope.folds(shown) { folded += 1 } else { rows.append(row(shown, label)) }
                 bytes += difference.bytes
             }
             next = page.next
@@ -89,10 +99,10 @@ struct ChangeQueries {
     }
 
     private func row(_ difference: KeyDifference, _ label: String) -> JSONValue {
-        let (change, transition) = (difference.last, Transition(from: difference.before, to: difference.after))
+        let (change, transition) = (difference.last, Transition(from: difference.before, to: difference.after, options: scope.options))
         let isDirectory = (change.after ?? change.before)?.isDirectory == true
         return JSONValue(fields: [
-            ("key", JSONValue(fields: UIScope.item(change.key + (isDirectory ? [UIScope.slash] : []), isPrefix: isDirectory))),
+            ("key", JSONValue(fields: scope.item(change.key, isDirectory: isDirectory))),
             ("kind", JSONValue(difference.kind)), ("label", JSONValue(label)), ("index", JSONValue(change.index)),
             ("position", JSONValue(scope.describe(index: change.index, revision: change.revision))),
             ("time", TimeText.json(change.time)), ("author", JSONValue(change.author)),

@@ -1,18 +1,29 @@
 import GoCompat
 import History
+import Kubernetes
 import Presentation
 import Recovery
 
 /// The page's queries about the keys that exist at one moment.
 struct KeyQueries {
     private static let limit = PageLimit(items: 200, bytes: 1 << 20)
-    /// A search returns after this many keys, and the page offers to continue it.
-    private static let maxSearchedKeys = 500_000
 
     let scope: UIScope
 
+    /// Which of the page's three views have anything to show.
+    func stores() throws(HistoryError) -> JSONValue {
+        let stores = [
+            ("kubernetes", scope.source.layout.namespaceKeys), ("v3", KeySelection(.v3, prefix: [])),
+            ("v2", KeySelection(.v2, prefix: [])),
+        ]
+        var fields: [JSONField] = []
+        for (name, keys) in stores { fields.append((name, .bool(try scope.view.hasKeys(keys, at: scope.index)))) }
+        return JSONValue(fields: fields)
+    }
+
     /// One level of the tree. The keys below a child are skipped, not read.
     func children(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
+        if let layout = scope.layout { return try TreeListing.objects(in: scope, layout, from: start) }
         var page = Page()
         let keys = KeySelection(scope.space, prefix: scope.name).resuming(at: start ?? [])
         try scope.view.scan(keys, at: scope.index, withValues: false) { key, state in
@@ -27,26 +38,15 @@ struct KeyQueries {
         return page.json
     }
 
-    /// The keys that contain `text`.
-    func search(_ text: [UInt8], from start: [UInt8]?) throws(HistoryError) -> JSONValue {
-        var (page, searched) = (Page(), 0)
-        let keys = KeySelection(scope.space, prefix: []).resuming(at: start ?? [])
-        try scope.view.scan(keys, at: scope.index, withValues: false) { key, state in
-            searched += 1
-            guard searched <= Self.maxSearchedKeys else {
-                page.next = key
-                return .stop
-            }
-            return !key.contains(text) || page.add(key, state, labelledFrom: 0) ? .next : .stop
-        }
-        return page.json
-    }
-
+    /// The value at the moment, or the last one of a key that was deleted before.
     func value() throws(HistoryError) -> JSONValue {
-        guard let state = try scope.view.state(of: scope.name, in: scope.space, at: scope.index) else {
+        let present = try scope.view.state(of: scope.name, in: scope.space, at: scope.index)
+        let removal = present == nil ? try scope.lastChange(of: scope.name, upTo: scope.index) : nil
+        guard let state = present ?? removal?.before else {
             return JSONValue(fields: [("facts", JSONValue("The key does not exist at this moment."))])
         }
-        let display = ValueDisplay(state.value)
+        let display = ValueDisplay(state.value, modRevision: state.modified, options: scope.options)
+        let warning = removal.map { "Deleted at \(TimeText.seconds($0.time)) by \($0.author). This was its last value." }
         let facts: [String?] = [
             state.isDirectory ? "directory" : display.object?.summary ?? display.format.rawValue,
             GoFormat.size(Int64(state.value.count)), "created @\(state.created)", "modified @\(state.modified)",
@@ -56,6 +56,7 @@ struct KeyQueries {
         ]
         return JSONValue(fields: [
             ("facts", JSONValue(facts.compactMap { $0 }.joined(separator: " · "))), ("text", JSONValue(display.text)),
+            ("warning", warning.map { JSONValue($0) }),
         ])
     }
 

@@ -1,5 +1,6 @@
 import GoCompat
 import History
+import Kubernetes
 import Presentation
 import Recovery
 
@@ -31,33 +32,18 @@ struct TimelineQueries {
     /// The moment, the selection, and the command that reverts the one to the other.
     func moment(isDeletedOnly: Bool) throws(HistoryError) -> JSONValue {
         let position = try scope.changes.position(at: scope.index)
-        // A running member has changes that a backup or an archive lacks, so their last moment is in the past, too.
-        let isPresent = scope.view.kind == .directory && scope.index == scope.view.lastIndex
-        let purpose =
-            isPresent
-            ? "Go back on the timeline to get the command that reverts the selection to that moment."
-            : isDeletedOnly
-                ? "To bring back the keys of this moment that are absent now (it shows a preview and asks first):"
-                : "To revert the selection to this moment (it shows a preview and asks first):"
-        let selection = scope.name.isEmpty ? "All \(scope.space.name) keys" : KeyFormat.format(scope.name)
+        let (purpose, command) = try UndoAdvice(scope: scope).advice(isDeletedOnly: isDeletedOnly)
+        var selection = scope.name.isEmpty ? "All \(scope.space.name) keys" : KeyFormat.format(scope.name)
+        if let namespace = scope.namespace {
+            selection = namespace.isEmpty ? "Objects without a namespace" : "Namespace " + SafeText.escaped(namespace.utf8)
+        }
         return JSONValue(fields: [
             ("index", JSONValue(scope.index)), ("time", TimeText.json(position.time)),
             ("position", JSONValue(scope.describe(index: scope.index, revision: position.revision(of: scope.space)))),
             ("selection", JSONValue(selection)), ("purpose", JSONValue(purpose)),
-            ("command", isPresent ? nil : JSONValue(revertCommand(isDeletedOnly: isDeletedOnly))),
+            ("command", command.map { JSONValue($0) }), ("parents", .array(scope.parents.map(UIQuery.encode))),
             ("notices", .array(scope.view.notices.map { JSONValue($0) })),
         ])
-    }
-
-    private func revertCommand(isDeletedOnly: Bool) -> String {
-        var name = scope.space == .v2 && scope.name.isEmpty ? "/" : KeyFormat.format(scope.name)
-        // The hexadecimal form cannot be taken for a flag.
-        if scope.name.first == UInt8(ascii: "-") { name = "X'\(Hex.encoded(scope.name, uppercase: true))'" }
-        var words = ["etclitectl", "revert", name, "--to", "\(scope.index)"]
-        if scope.space == .v2 { words.append("--v2") }
-        if !scope.isPrefix { words.append("--exact") }
-        if isDeletedOnly { words.append("--deleted-only") }
-        return words.map(SafeText.shellQuoted).joined(separator: " ")
     }
 
     /// The index before the previous change of the selection, or that of the next one. Without one, the moment stays.

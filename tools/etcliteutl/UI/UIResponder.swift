@@ -1,6 +1,7 @@
 import GoCompat
 import HTTPTransport
 import History
+import Kubernetes
 import NIOCore
 import Presentation
 import Recovery
@@ -21,8 +22,7 @@ final class UIResponder: HTTPResponder {
         "Cross-Origin-Resource-Policy: same-origin", "Cross-Origin-Opener-Policy: same-origin",
     ].map { $0 + "\r\n" }.joined()
 
-    private let source: String
-    private let timeline: String?
+    private let source: UISource
     /// The start of every valid request target.
     private let root: [UInt8]
     /// Defeats DNS rebinding. Any port is accepted, so that an SSH tunnel works.
@@ -34,8 +34,8 @@ final class UIResponder: HTTPResponder {
     static func makeToken() -> String { Hex.encoded((0..<16).map { _ in UInt8.random(in: .min ... .max) }) }
 
     /// - Throws: If the source cannot be read.
-    init(source: String, timeline: String?, token: String) throws(RecoveryError) {
-        (self.source, self.timeline, root) = (source, timeline, Array("/\(token)/".utf8))
+    init(source: UISource, token: String) throws(RecoveryError) {
+        (self.source, root) = (source, Array("/\(token)/".utf8))
         for notice in try openView().notices { Output.standardError("note: \(notice)") }
     }
 
@@ -72,29 +72,30 @@ final class UIResponder: HTTPResponder {
 
     private func openView() throws(RecoveryError) -> StoreView {
         if let keptView { return keptView }
-        let view = try StoreView(source, timeline: timeline)
+        let view = try StoreView(source.path, timeline: source.timeline)
         if view.kind != .directory { keptView = view }
         return view
     }
 
     /// Nil for an unknown route.
     private func result(of query: UIQuery) throws -> JSONValue? {
-        func scope() throws -> UIScope { try UIScope(openView(), query) }
+        func scope() throws -> UIScope { try UIScope(openView(), of: source, query) }
         switch query.path {
         case "api/reopen":
             if keptView?.kind == .archive { keptView = nil }
             return .null
-        case "api/timeline": return try TimelineQueries(scope: scope()).timeline()
+        case "api/stores": return try KeyQueries(scope: scope()).stores()
+        case "api/timeline": return try scope().narrowingChanges { try TimelineQueries(scope: $0).timeline() }
         case "api/moment": return try TimelineQueries(scope: scope()).moment(isDeletedOnly: query.text("tab") == "deleted")
-        case "api/seek": return try TimelineQueries(scope: scope()).seek(isEarlier: query.text("step") == "earlier")
+        case "api/seek": return try scope().narrowingChanges { try TimelineQueries(scope: $0).seek(isEarlier: query.text("step") == "earlier") }
         case "api/resolve": return JSONValue(fields: [("index", JSONValue(try scope().index))])
         case "api/children": return try KeyQueries(scope: scope()).children(from: query["from"])
-        case "api/search": return try KeyQueries(scope: scope()).search(query["text"] ?? [], from: query["from"])
+        case "api/search": return try TreeListing.search(query["text"] ?? [], in: scope(), from: query["from"])
         case "api/value": return try KeyQueries(scope: scope()).value()
         case "api/space": return try KeyQueries(scope: scope()).usage()
-        case "api/history": return try ChangeQueries(scope: scope()).history(from: query.text("from"))
-        case "api/since": return try ChangeQueries(scope: scope()).differences(from: query["from"])
-        case "api/deleted": return try ChangeQueries(scope: scope()).deletedKeys(from: query["from"])
+        case "api/history": return try scope().narrowingChanges { try ChangeQueries(scope: $0).history(from: query.text("from")) }
+        case "api/since": return try scope().narrowingChanges { try ChangeQueries(scope: $0).differences(from: query["from"]) }
+        case "api/deleted": return try scope().narrowingChanges { try ChangeQueries(scope: $0).deletedKeys(from: query["from"]) }
         default: return nil
         }
     }

@@ -1,6 +1,8 @@
 import FoundationEssentials
 import GoCompat
 import History
+import HistoryStore
+import Kubernetes
 import MVCC
 import Presentation
 import Recovery
@@ -39,12 +41,23 @@ struct UIQuery {
     }
 }
 
+/// The arguments of `etcliteutl ui`.
+struct UISource {
+    let path: String
+    let timeline: String?
+    let layout: ObjectLayout
+}
+
 /// The store, the key or prefix, and the moment that a request from the page is about.
 struct UIScope {
     static let slash = UInt8(ascii: "/")
 
     let view: StoreView
+    let source: UISource
     let space: KeySpace
+    /// Nil unless the page shows the v3 keys as Kubernetes objects.
+    let layout: ObjectLayout?
+    let options: KubernetesObject.Options
     /// A key, or a prefix. The prefix of a v2 directory ends with a slash, except for the root.
     let name: [UInt8]
     let isPrefix: Bool
@@ -52,9 +65,11 @@ struct UIScope {
     let index: UInt64
     /// The retained window that contains `index`.
     let window: ClosedRange<UInt64>
+    /// The prefixes of heartbeats and events, while the page folds them away.
+    private let hiddenPrefixes: [[UInt8]]
 
     /// The moment is an index in `at`, a WHEN in `when`, or else the latest one.
-    init(_ view: StoreView, _ query: UIQuery) throws {
+    init(_ view: StoreView, of source: UISource, _ query: UIQuery) throws {
         let space: KeySpace = query.text("api") == "v2" ? .v2 : .v3
         let now = Int64(Date().timeIntervalSince1970 * 1000) * 1_000_000
         let moment = try query.text("when").map { try Moment(parsing: $0, now: now) }
@@ -63,15 +78,56 @@ struct UIScope {
         if index > last { throw HistoryError.notYet(try view.current()) }
         guard let window = windows.first(where: { $0.contains(index) }) else { throw HistoryError.notRetained(windows) }
         (self.view, self.space, self.index, self.window) = (view, space, index, window.start.index...min(window.end.index, last))
-        (name, isPrefix) = (query["key"] ?? query["prefix"] ?? [], query["key"] == nil)
+        let name = query["key"] ?? query["prefix"] ?? []
+        (self.name, isPrefix, self.source) = (name, query["key"] == nil, source)
+        let layout = query.text("api") == "kubernetes" ? source.layout : nil
+        (self.layout, options) = (layout, KubernetesObject.Options(showsSecrets: query.text("secrets") == "shown"))
+        let noisy = query.text("heartbeats") == "shown" ? [] : layout?.noisyPrefixes ?? []
+        hiddenPrefixes = noisy.filter { !name.starts(with: $0) }
     }
 
     var changes: any ChangeSource { view.changes }
 
     var keys: KeySelection {
+        if let layout, namespace != nil { return layout.allKeys }
         guard isPrefix else { return KeySelection(space, KeyRange(name)) }
         return space == .v3
             ? KeySelection(.v3, prefix: name) : KeySelection(subtree: name.last == Self.slash ? name.dropLast() : name)
+    }
+
+    /// The selected namespace; empty for the objects that have none.
+    var namespace: String? { isPrefix ? layout?.namespace(ofSelector: name) : nil }
+
+    /// The selected object, which may be a namespace.
+    var object: ObjectKey? {
+        guard isPrefix else { return layout?.object(name) }
+        return namespace.flatMap { $0.isEmpty ? nil : ObjectLayout.key(ofNamespace: $0) }
+    }
+
+    /// The rows above the selected object or kind in the view by namespace, outermost first.
+    var parents: [[UInt8]] {
+        // A kind has the namespace of any object in it.
+        guard let layout, namespace == nil, let object = layout.object(isPrefix ? name + Array("any".utf8) : name) else { return [] }
+        return [layout.selector(ofNamespace: object.namespace)] + (isPrefix ? [] : [Array(ObjectLayout.directory(of: name))])
+    }
+
+    func hides(_ key: [UInt8]) -> Bool { hiddenPrefixes.contains { key.starts(with: $0) } }
+
+    func folds(_ difference: KeyDifference) -> Bool { !hiddenPrefixes.isEmpty && layout?.isNodeHeartbeat(difference) == true }
+
+    /// Runs a query of changes without those of other namespaces and of hidden keys, whose values are then never read.
+    /// `body` must not read states, which are derived from the changes.
+    func narrowingChanges(_ body: (UIScope) throws -> JSONValue) rethrows -> JSONValue {
+        let isMember = namespace.flatMap { layout?.membership(inNamespace: $0) }
+        if layout != nil { view.recorded.isVisible = { !hides($0) && (isMember?($0) ?? true) } }
+        defer { view.recorded.isVisible = nil }
+        return try body(self)
+    }
+
+    /// Nil if the window has no change of the key up to `end`.
+    func lastChange(of key: [UInt8], upTo end: UInt64) throws(HistoryError) -> KeyChange? {
+        try changes.differences(of: KeySelection(space, KeyRange(key)), after: window.lowerBound, upTo: end, limit: PageLimit())
+            .differences.first?.last
     }
 
     /// Names an index and its revision.
@@ -82,9 +138,18 @@ struct UIScope {
     /// - Parameter start: The number of leading bytes that the label omits.
     static func item(_ name: [UInt8], isPrefix: Bool, labelledFrom start: Int = 0) -> [JSONField] {
         let label = start < name.count ? KeyFormat.format(Array(name[start...])) : "(this name)"
-        return [
-            ("id", UIQuery.encode(name)), ("label", JSONValue(SafeText.shortened(label, to: 500))), ("isPrefix", .bool(isPrefix)),
-        ]
+        return item(name, isPrefix: isPrefix, label: label)
+    }
+
+    static func item(_ name: [UInt8], isPrefix: Bool, label: String) -> [JSONField] {
+        let shown = SafeText.escaped(SafeText.shortened(label, to: 500).utf8)
+        return [("id", UIQuery.encode(name)), ("label", JSONValue(shown)), ("isPrefix", .bool(isPrefix))]
+    }
+
+    /// The same for a key that is listed outside its place in the tree.
+    func item(_ key: [UInt8], isDirectory: Bool) -> [JSONField] {
+        guard let object = layout?.object(key) else { return Self.item(key + (isDirectory ? [Self.slash] : []), isPrefix: isDirectory) }
+        return Self.item(key, isPrefix: false, label: "\(object.qualifiedResource) \(object.qualifiedName)")
     }
 
     static func page(_ items: [JSONValue], next: JSONValue?) -> JSONValue {

@@ -5,10 +5,12 @@
 const $ = (id) => document.getElementById(id);
 const clock = (time) => (time ? time.slice(0, 19).replace("T", " ") : "");
 
-// The view, as in the URL's fragment: api, at, key or prefix, tab and search. Without `at` it shows the latest state.
+// The view, as in the URL's fragment: api, at, key or prefix, tab, search and heartbeats. Without `at` it shows the latest state.
 let view = {};
 // The parameters with which each part of the page was drawn last.
 let drawn = {};
+// The views that have keys.
+let stores;
 const expanded = new Set();
 
 function element(tag, className, ...children) {
@@ -29,7 +31,9 @@ function encode(fields) {
 }
 
 async function get(name, fields) {
-  const response = await fetch(`api/${name}?${encode({ api: view.api, at: view.at, ...fields })}`).catch(() => {
+  // The choice to show Secrets is not in the fragment, so that no link or bookmark reveals them.
+  const common = { api: view.api, at: view.at, heartbeats: view.heartbeats, secrets: $("secrets").checked ? "shown" : null };
+  const response = await fetch(`api/${name}?${encode({ ...common, ...fields })}`).catch(() => {
     throw new Error("etcliteutl ui does not respond; start it again and open the address that it prints");
   });
   if (!response.ok) throw new Error(await response.text());
@@ -42,8 +46,10 @@ function showError(error) {
 }
 
 const selection = () => (view.key != null ? { key: view.key } : { prefix: view.prefix ?? "" });
+const subjectOf = (selected) => encode({ api: view.api, heartbeats: view.heartbeats, ...selected });
 const target = (item) => (item.isPrefix ? { prefix: item.id, key: null } : { key: item.id, prefix: null });
-const tabs = () => (view.key != null ? ["value", "history", "since"] : ["history", "since", "deleted", "space"]);
+const isKubernetes = () => view.api === "kubernetes";
+const tabs = () => (view.key != null ? ["value", "history", "since"] : ["history", "since", "deleted", ...(isKubernetes() ? [] : ["space"])]);
 const currentTab = () => (tabs().includes(view.tab) ? view.tab : tabs()[0]);
 const readFragment = () => Object.fromEntries(location.hash.slice(1).split("&").filter(Boolean).map((pair) => pair.split("=")));
 
@@ -71,16 +77,17 @@ async function draw() {
 
 async function drawParts() {
   view = readFragment();
-  if (!view.api) {
-    const isEmpty = (api) => get("children", { api }).then(({ items }) => !items.length, () => false);
-    view.api = (await isEmpty("v3")) && !(await isEmpty("v2")) ? "v2" : "v3";
-  }
+  stores ??= await get("stores", { at: null }).catch(() => ({}));
+  view.api ??= Object.keys(stores).find((api) => stores[api]) ?? "v3";
+  $("apis").firstElementChild.hidden = !stores.kubernetes && !isKubernetes();
+  $("noise").hidden = !isKubernetes();
+  $("heartbeats").checked = view.heartbeats === "shown";
   for (const button of $("apis").children) button.ariaPressed = button.value === view.api;
   for (const button of $("tabs").children) {
     Object.assign(button, { ariaPressed: button.value === currentTab(), hidden: !tabs().includes(button.value) });
   }
   for (const row of $("tree").children) row.ariaSelected = isChosen(row.item);
-  const selected = encode({ api: view.api, ...selection() });
+  const selected = subjectOf(selection());
   const part = async (name, parameters, body, ...nodes) => {
     if (drawn[name] === parameters) return;
     drawn[name] = parameters;
@@ -93,7 +100,7 @@ async function drawParts() {
   };
   await part("timeline", selected, drawTimeline, "bars", "ticks");
   await part("moment", [selected, view.at, view.tab].join(), drawMoment, "time", "position", "selection", "purpose", "command");
-  await part("panel", [selected, view.at, view.tab].join(), drawPanel, "panel");
+  await part("panel", [selected, view.at, view.tab, $("secrets").checked].join(), drawPanel, "panel");
   await part("tree", [selected, view.at, view.search].join(), drawTree, "tree");
 }
 
@@ -132,6 +139,7 @@ async function drawMoment() {
   $("slider").ariaValueText = `${$("time").textContent}, ${moment.position}`;
   for (const column of $("bars").children) column.className = +column.dataset.start >= moment.index ? "future" : "";
   $("selection").textContent = moment.selection;
+  for (const id of moment.parents) expanded.add(id);
   $("notices").textContent = moment.notices.join("\n");
   $("purpose").textContent = moment.purpose;
   $("command").textContent = moment.command ?? "";
@@ -164,7 +172,7 @@ async function treeRows(prefix, level, from) {
 }
 
 function treeRow(item, level) {
-  const row = element("div", item.id == null ? "dim" : "", item.label);
+  const row = element("div", item.id == null ? "dim" : item.status, item.label, item.status && element("span", "tag deleted", item.status));
   Object.assign(row, { item, role: "treeitem", tabIndex: -1, title: item.label, ariaLevel: level });
   row.style.paddingLeft = `${(level - 1) * 14 + 6}px`;
   if (item.id != null) row.onclick = () => { if (row.ariaExpanded === "false" || isChosen(item)) toggle(row); choose(row); };
@@ -175,7 +183,7 @@ const isChosen = (item) => item.id != null && item.id === (item.isPrefix ? selec
 
 // Selecting a row changes nothing else in the tree, so the pages that were loaded stay.
 function choose(row) {
-  drawn.tree = [encode({ api: view.api, [row.item.isPrefix ? "prefix" : "key"]: row.item.id }), view.at, view.search].join();
+  drawn.tree = [subjectOf(target(row.item)), view.at, view.search].join();
   go(target(row.item));
   markTree(row);
 }
@@ -241,8 +249,15 @@ $("tree").onkeydown = (event) => {
 
 const note = (text) => element("p", "dim", text);
 
+// Colours the name in a line of YAML, JSON or a diff by field.
+function fieldLine(line) {
+  const name = line.match(/^[-~ ]{0,80}\S{1,400}:(?= |$)/)?.[0] ?? "";
+  return [element("span", "field", name), line.slice(name.length) + "\n"];
+}
+
 function changeRow(change) {
-  const lines = change.diff.map((line) => element("div", { "+": "added", "-": "deleted", "@": "dim" }[line[0]], line));
+  const lines = change.diff.map((line) =>
+    element("div", { "+": "added", "-": "deleted", "@": "dim" }[line[0]], ...(line[0] === "~" ? fieldLine(line) : [line])));
   const row = element("details", change.index > +(view.at ?? Infinity) ? "later" : "",
     element("summary", "row",
       element("span", "tag " + change.kind, change.label),
@@ -271,13 +286,16 @@ async function changeRows(name, from) {
 
 async function changeList(name, heading, none) {
   const rows = await changeRows(name);
-  return [note(rows.length ? heading : none), ...rows];
+  const isFolded = isKubernetes() && !$("heartbeats").checked;
+  return [note((rows.length ? heading : none) + (isFolded && view.key == null ? " Heartbeats and events are folded away." : "")), ...rows];
 }
 
 const panels = {
   async value() {
     const value = await get("value", selection());
-    return [note(value.facts), element("pre", "", value.text)];
+    const text = element("pre");
+    for (const line of value.text?.split("\n") ?? []) text.append(...fieldLine(line));
+    return [value.warning && element("p", "warning", value.warning), note(value.facts), text].filter(Boolean);
   },
   history: () => changeList("history",
     view.key != null ? "The changes of this key, newest first. A blue edge marks those after this moment." : "Changes up to this moment, newest first.",
@@ -312,6 +330,8 @@ for (const button of $("apis").children) {
   button.onclick = () => { expanded.clear(); go({ api: button.value, at: null, key: null, prefix: null }); };
 }
 for (const button of $("tabs").children) button.onclick = () => go({ tab: button.value });
+$("heartbeats").onchange = () => go({ heartbeats: $("heartbeats").checked ? "shown" : null });
+$("secrets").onchange = draw;
 $("slider").oninput = () => go({ at: $("slider").value }, "replaceState");
 $("windows").onchange = () => go({ at: $("windows").value });
 $("search").oninput = () => go({ search: encodeURIComponent($("search").value) || null }, "replaceState");
@@ -319,10 +339,10 @@ $("search").onkeydown = (event) => { if (event.key === "ArrowDown") { event.prev
 $("jump").onsubmit = (event) => { event.preventDefault(); jump("resolve", { when: encodeURIComponent($("when").value), at: null }); };
 $("earlier").onclick = () => jump("seek", { step: "earlier" });
 $("later").onclick = () => jump("seek", { step: "later" });
-$("now").onclick = () => get("reopen").then(() => { drawn = {}; go({ at: null }); }, showError);
+$("now").onclick = () => get("reopen").then(() => { drawn = {}; stores = null; go({ at: null }); }, showError);
 $("copy").onclick = () => navigator.clipboard.writeText($("command").textContent).then(() => { $("copy").textContent = "Copied"; }, showError);
 document.onkeydown = (event) => {
-  if (event.target.matches("input:not([type=range])") || event.metaKey || (event.ctrlKey && !event.altKey)) return;
+  if (event.target.matches("input:not([type=range], [type=checkbox])") || event.metaKey || (event.ctrlKey && !event.altKey)) return;
   if (event.key === "/") $("search").focus();
   else if (event.key === "[") $("earlier").click();
   else if (event.key === "]") $("later").click();
