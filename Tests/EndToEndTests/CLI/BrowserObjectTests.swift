@@ -114,6 +114,14 @@ struct BrowserObjectTests {
     }
 
     @Test(.enabled(if: Program.isInstalled("chromium"), "needs chromium"))
+    func chromiumGroupsStatusUpdatesButNotEdits() throws {
+        for (spec, status) in [(1, 0), (3, 1), (3, 2), (3, 3)] {
+            try put("deployments/shop/web", "Deployment", ["spec": ["replicas": spec], "status": ["replicas": status]])
+        }
+        #expect(try open().document("prefix=/k/%2A/shop/").contains(">2 status updates<"))
+    }
+
+    @Test(.enabled(if: Program.isInstalled("chromium"), "needs chromium"))
     func chromiumOpensOnObjectsAndEscapesTheirNamesAndFields() throws {
         let path = "secrets/shop/<img src=x>"
         for value in ["aHVudGVyMQ==", "aHVudGVyMg=="] { try put(path, "Secret", ["data": ["<svg>": value]]) }

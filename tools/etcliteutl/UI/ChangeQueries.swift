@@ -100,13 +100,15 @@ struct ChangeQueries {
 
     private func row(_ difference: KeyDifference, _ label: String) -> JSONValue {
         let (change, transition) = (difference.last, Transition(from: difference.before, to: difference.after, options: scope.options))
+        let object: ObjectMetadata? = (difference.after ?? difference.before).flatMap { ObjectMetadata($0.value) }
+        let summary: String = (scope.layout == nil ? nil : object?.summary) ?? transition.summary
         let isDirectory = (change.after ?? change.before)?.isDirectory == true
         return JSONValue(fields: [
             ("key", JSONValue(fields: scope.item(change.key, isDirectory: isDirectory))),
             ("kind", JSONValue(difference.kind)), ("label", JSONValue(label)), ("index", JSONValue(change.index)),
             ("position", JSONValue(scope.describe(index: change.index, revision: change.revision))),
             ("time", TimeText.json(change.time)), ("author", JSONValue(change.author)),
-            ("summary", JSONValue(transition.summary)),
+            ("summary", JSONValue(summary)),
             ("diff", .array(transition.diff.map { JSONValue($0) })),
         ])
     }

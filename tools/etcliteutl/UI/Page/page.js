@@ -154,6 +154,8 @@ async function treeRows(prefix, level, from) {
   const page = await (view.search ? get("search", { text: view.search, from }) : get("children", { prefix, from }));
   const chosen = view.key ?? view.prefix ?? "";
   if (level === 1 && page.items.length === 1) expanded.add(page.items[0].id);
+  // Some kinds are stored under another name, such as nodes under "minions".
+  if (isKubernetes() && level === 2) page.items.sort((a, b) => a.label.localeCompare(b.label));
   const rows = [];
   for (const item of page.items) {
     const row = treeRow(item, level);
@@ -272,9 +274,22 @@ function changeRow(change) {
   return row;
 }
 
+// Controllers follow one edit with many updates of the status. Each run of those becomes one row that can be opened.
+function groupedRows(changes) {
+  const runs = [];
+  for (const change of changes) {
+    const fields = change.diff.filter((line) => /^([-+~] \S|…)/.test(line));
+    const isStatus = change.kind === "changed" && fields.length > 0 && fields.every((line) => line.startsWith("status.", 2));
+    if (!isStatus || !runs.at(-1)?.isStatus) runs.push({ isStatus, rows: [] });
+    runs.at(-1).rows.push(changeRow(change));
+  }
+  return runs.map(({ rows }) =>
+    (rows.length > 1 ? element("details", "run", element("summary", "row dim", `${rows.length} status updates`), ...rows) : rows[0]));
+}
+
 async function changeRows(name, from) {
   const page = await get(name, { ...selection(), from });
-  const rows = page.items.map(changeRow);
+  const rows = isKubernetes() ? groupedRows(page.items) : page.items.map(changeRow);
   if (page.next == null) return rows;
   const more = element("button", "", "More");
   more.onclick = () => {
@@ -287,7 +302,7 @@ async function changeRows(name, from) {
 async function changeList(name, heading, none) {
   const rows = await changeRows(name);
   const isFolded = isKubernetes() && !$("heartbeats").checked;
-  return [note((rows.length ? heading : none) + (isFolded && view.key == null ? " Heartbeats and events are folded away." : "")), ...rows];
+  return [note((rows.length ? heading : none) + (isFolded && view.key == null ? " Heartbeats and events are left out, unless selected." : "")), ...rows];
 }
 
 const panels = {
