@@ -20,7 +20,9 @@ struct BrowserObjectTests {
         _ = try client.put("/k/" + path, String(decoding: JSONSerialization.data(withJSONObject: object), as: UTF8.self))
     }
 
-    private func delete(_ path: String) throws { _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/k/" + path)]) }
+    private func delete(_ path: String) throws {
+        _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/k/" + path)])
+    }
 
     private func open(_ source: String = "data") throws -> BrowserView {
         try BrowserView(testDir(source), ["--etcd-prefix", "/k"], in: testDir)

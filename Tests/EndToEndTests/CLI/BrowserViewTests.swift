@@ -80,7 +80,8 @@ struct BrowserViewTests {
     @Test func searchListsExistingAndDeletedKeysOnceAcrossPages() throws {
         let keys = (100..<340).map { "/n/\($0)" }
         for part in [keys[120...], keys[..<120]] {
-            _ = try #require(try client.call("kv/txn", ["success": part.map { ["request_put": ["key": V3JSONClient.base64($0)]] }]))
+            _ = try #require(
+                try client.call("kv/txn", ["success": part.map { ["request_put": ["key": V3JSONClient.base64($0)]] }]))
         }
         for (start, end) in [("/n/290", "/n/330"), ("/n/110", "/n/200")] {
             _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64(start), "range_end": V3JSONClient.base64(end)])

@@ -30,7 +30,9 @@ struct ChangeQueries {
         var (rows, used) = ([JSONValue](), 0)
         for (change, _) in found.prefix(count - 1) where rows.count < Self.limit.items {
             let difference = KeyDifference(before: change.before, last: change)
-            if !scope.folds(difference) { rows.append(row(difference, scope.layout == nil ? change.action.name : difference.kind)) }
+            if !scope.folds(difference) {
+                rows.append(row(difference, scope.layout == nil ? change.action.name : difference.kind))
+            }
             used += 1
         }
         let isComplete = used == found.count && found.reduce(0) { $0 + $1.change.bytes } < Self.limit.bytes
@@ -77,7 +79,9 @@ struct ChangeQueries {
         }
     }
 
-    private func page(after first: UInt64, upTo last: UInt64, from start: [UInt8]?, _ select: (KeyDifference) -> (KeyDifference, String)?)
+    private func page(
+        after first: UInt64, upTo last: UInt64, from start: [UInt8]?, _ select: (KeyDifference) -> (KeyDifference, String)?
+    )
         throws(HistoryError) -> JSONValue
     {
         var (rows, bytes, folded, next) = ([JSONValue](), 0, 0, start ?? [] as [UInt8]?)
@@ -99,7 +103,9 @@ struct ChangeQueries {
     }
 
     private func row(_ difference: KeyDifference, _ label: String) -> JSONValue {
-        let (change, transition) = (difference.last, Transition(from: difference.before, to: difference.after, options: scope.options))
+        let (change, transition) = (
+            difference.last, Transition(from: difference.before, to: difference.after, options: scope.options)
+        )
         let object: ObjectMetadata? = (difference.after ?? difference.before).flatMap { ObjectMetadata($0.value) }
         let summary: String = (scope.layout == nil ? nil : object?.summary) ?? transition.summary
         let isDirectory = (change.after ?? change.before)?.isDirectory == true

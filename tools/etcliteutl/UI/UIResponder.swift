@@ -87,7 +87,10 @@ final class UIResponder: HTTPResponder {
         case "api/stores": return try KeyQueries(scope: scope()).stores()
         case "api/timeline": return try scope().narrowingChanges { try TimelineQueries(scope: $0).timeline() }
         case "api/moment": return try TimelineQueries(scope: scope()).moment(isDeletedOnly: query.text("tab") == "deleted")
-        case "api/seek": return try scope().narrowingChanges { try TimelineQueries(scope: $0).seek(isEarlier: query.text("step") == "earlier") }
+        case "api/seek":
+            return try scope().narrowingChanges {
+                try TimelineQueries(scope: $0).seek(isEarlier: query.text("step") == "earlier")
+            }
         case "api/resolve": return JSONValue(fields: [("index", JSONValue(try scope().index))])
         case "api/children": return try KeyQueries(scope: scope()).children(from: query["from"])
         case "api/search": return try TreeListing.search(query["text"] ?? [], in: scope(), from: query["from"])

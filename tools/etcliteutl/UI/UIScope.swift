@@ -107,7 +107,9 @@ struct UIScope {
     /// The rows above the selected object or kind in the view by namespace, outermost first.
     var parents: [[UInt8]] {
         // A kind has the namespace of any object in it.
-        guard let layout, namespace == nil, let object = layout.object(isPrefix ? name + Array("any".utf8) : name) else { return [] }
+        guard let layout, namespace == nil, let object = layout.object(isPrefix ? name + Array("any".utf8) : name) else {
+            return []
+        }
         return [layout.selector(ofNamespace: object.namespace)] + (isPrefix ? [] : [Array(ObjectLayout.directory(of: name))])
     }
 
@@ -148,7 +150,9 @@ struct UIScope {
 
     /// The same for a key that is listed outside its place in the tree.
     func item(_ key: [UInt8], isDirectory: Bool) -> [JSONField] {
-        guard let object = layout?.object(key) else { return Self.item(key + (isDirectory ? [Self.slash] : []), isPrefix: isDirectory) }
+        guard let object = layout?.object(key) else {
+            return Self.item(key + (isDirectory ? [Self.slash] : []), isPrefix: isDirectory)
+        }
         return Self.item(key, isPrefix: false, label: "\(object.qualifiedResource) \(object.qualifiedName)")
     }
 

@@ -83,10 +83,14 @@ struct UndoAdvice {
         var words = ["etclitectl"] + arguments
         // Only a running member is known to be part of a cluster that has this history, with these log indexes.
         if scope.space == .v3, !view.isRunning || MarkerFile.recording.exists(in: DataDirectory(path: view.path)) {
-            words += ["--source", view.path.hasPrefix("/") ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path]
+            words += [
+                "--source", view.path.hasPrefix("/") ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path,
+            ]
             if let timeline = source.timeline { words += ["--timeline", timeline] }
         }
-        if scope.space == .v3, source.layout.prefix != ObjectKey.defaultPrefix { words += ["--etcd-prefix", source.layout.prefix] }
+        if scope.space == .v3, source.layout.prefix != ObjectKey.defaultPrefix {
+            words += ["--etcd-prefix", source.layout.prefix]
+        }
         return words.map(SafeText.shellQuoted).joined(separator: " ")
     }
 }
