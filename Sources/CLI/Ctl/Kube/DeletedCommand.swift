@@ -29,7 +29,6 @@ enum DeletedCommand {
         if reader.history.isFiltered { console.errorLine("Objects that you may not read are left out.") }
         guard !reader.isComplete else { return }
         let windows = await reader.history.allWindows()
-        if invocation.flags.given.contains("since") { throw HistoryError.notRetained(windows) }
-        if !isJSON { console.errorLine("The retained history is \(windows.text).") }
+        console.errorLine("Only the deletions in the retained history are listed: \(windows.text).")
     }
 }
