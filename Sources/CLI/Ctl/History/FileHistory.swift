@@ -1,3 +1,4 @@
+import EtcdFormats
 import History
 import HistoryStore
 import Presentation
@@ -22,6 +23,10 @@ final class FileHistory: HistorySource {
     }
 
     private static func open(_ path: String, timeline: String?, scope: StoreView.Scope) throws(CommandError) -> StoreView {
+        guard !SnapshotSummary.isEtcdSnapshot(path) else {
+            throw CommandError(
+                v3: "\(path) is a snapshot of etcd; convert it with `etcliteutl restore` and then `etcliteutl backup`")
+        }
         do { return try StoreView(path, timeline: timeline, scope: scope) } catch { throw CommandError(v3: "--source: \(error)") }
     }
 

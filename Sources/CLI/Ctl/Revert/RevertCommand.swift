@@ -136,7 +136,8 @@ final class RevertCommand {
     private func printUndoCommands(for revisions: [Int64]) async {
         guard let history = pass.source.liveHistory else {
             if let first = revisions.first, let last = revisions.last {
-                console.line("Its writes lie in the revisions \(first) to \(last).")
+                console.line(
+                    first == last ? "It wrote revision \(first)." : "Its writes lie in the revisions \(first) to \(last).")
             }
             return
         }
