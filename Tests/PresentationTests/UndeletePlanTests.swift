@@ -117,6 +117,28 @@ final class UndeletePlanTests {
         #expect(try verdicts("web") == ["web": .restore, "set": .staysOrphaned])
     }
 
+    @Test func dependentOfADependentGetsItsOwnersInASecondWrite() throws {
+        func field(_ number: UInt8, _ text: String) -> String {
+            String(decoding: [number << 3 | 2, UInt8(text.utf8.count)], as: UTF8.self) + text
+        }
+        func pod(_ owner: String, status: String) -> String {
+            let metadata = [field(5, "pod"), owner, field(14, "finalizer")].joined()
+            return ["k8s\0", field(1, field(2, "Pod")), field(2, field(1, metadata) + field(3, status)), field(3, "")].joined()
+        }
+        func next() throws -> String {
+            let item = try #require(try plan("web").plan.items.first { $0.key.name == "pod" })
+            return String(decoding: item.next(after: states[item.key]).value, as: UTF8.self)
+        }
+        let owner = field(13, field(4, "set"))
+        write("pods/n/pod", pod(owner, status: "old"))
+        delete("deployments/n/web", "replicasets/n/set", "pods/n/pod")
+        #expect(try next() == pod("", status: "old"))
+        write("pods/n/pod", pod("", status: "new"))
+        #expect(try next() == pod(owner, status: "new"))
+        write("pods/n/pod", try next())
+        #expect(try verdicts("web")["pod"] == .present)
+    }
+
     @Test func deletionEndsSoonAfterItsRescue() {
         put("namespaces/n", marked: true)
         put("namespaces/n")

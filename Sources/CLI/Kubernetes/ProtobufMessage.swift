@@ -36,6 +36,28 @@ struct ProtobufMessage {
     /// A missing string is empty.
     func text(_ number: Int) -> String { String(decoding: bytes(number) ?? [], as: UTF8.self) }
 
+    /// Returns the message with other values for a length-delimited field. Fields that were in order stay so.
+    static func replacing(_ number: Int, in bytes: ArraySlice<UInt8>, with values: [ArraySlice<UInt8>]) -> [UInt8]? {
+        var (rest, head, tail) = (bytes, [UInt8](), [UInt8]())
+        while !rest.isEmpty {
+            let start = rest.startIndex
+            guard let tag = readVarint(&rest), readValue(wireType: tag & 7, &rest) != nil else { return nil }
+            let (found, field) = (Int(tag >> 3), bytes[start..<rest.startIndex])
+            if found < number { head += field } else if found > number { tail += field }
+        }
+        for value in values {
+            appendVarint(number << 3 | 2, to: &head)
+            appendVarint(value.count, to: &head)
+            head += value
+        }
+        return head + tail
+    }
+
+    private static func appendVarint(_ value: Int, to bytes: inout [UInt8]) {
+        bytes.append(UInt8(value & 0x7f) | (value < 0x80 ? 0 : 0x80))
+        if value >= 0x80 { appendVarint(value >> 7, to: &bytes) }
+    }
+
     private static func readValue(wireType: UInt64, _ rest: inout ArraySlice<UInt8>) -> Value? {
         switch wireType {
         case 0: readVarint(&rest).map(Value.varint)

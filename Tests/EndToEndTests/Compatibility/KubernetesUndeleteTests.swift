@@ -111,6 +111,12 @@ private final class UndeleteRehearsal {
             "{apiVersion: v1, kind: ConfigMap, metadata: {name: anchor, namespace: held, finalizers: [example.com/hold]}}",
             "{apiVersion: v1, kind: Secret, metadata: {name: login, namespace: vault}, stringData: {password: hunter2}}",
         ])
+        // No controller adopts this one, so undelete must add its owner reference.
+        try wait { try count("replicasets/shop/") == 1 }
+        let owner = try kubectl(
+            "get -n shop replicasets -o", "jsonpath=name: {.items[0].metadata.name}, uid: {.items[0].metadata.uid}")
+        let owners = "ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, \(owner)}]"
+        try create(["{apiVersion: v1, kind: ConfigMap, metadata: {name: nested, namespace: shop, \(owners)}}"])
         try createDatabases((0..<150).map { "db\($0)" })
         try wait {
             try count("pods/") == 4 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1

@@ -6,6 +6,8 @@ struct UndeleteRun {
     /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, and a controller that is emptying a
     /// rescued namespace must finish its pass. Neither shows in the store.
     private static let containerPause = Duration.seconds(5)
+    /// For the garbage collector to notice the restored owners.
+    private static let ownerPause = Duration.seconds(3)
     /// A terminating object changes often, so its guard may fail a few times.
     private static let maxAttempts = 5
 
@@ -49,21 +51,33 @@ struct UndeleteRun {
         var (writer, needsPause) = (cluster.makeWriter(), false)
         for stage in plan.order.stages where stage.joined().contains(where: { confirmed[$0] }) {
             if needsPause { try await Task.sleep(for: Self.containerPause) }
-            needsPause = false
-            for _ in 0..<Self.maxAttempts {
-                try await refresh()
-                let families = stage.map { $0.filter { confirmed[$0] }.map { plan.items[$0] }.filter(\.verdict.isWrite) }
-                if families.joined().contains(where: { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }) {
-                    needsPause = true
-                }
-                let outcomes = try await write(families, &writer)
-                state.written.formUnion(
-                    outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
-                state.ownRevisions = Set(writer.revisions)
-                for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) { warn(step.text) }
-                if !outcomes.contains(where: { $0.status == .conflict }) { break }
-            }
+            let items = try await writeStage(stage.map { $0.filter { confirmed[$0] } }, addsOwners: false, &writer, warn: warn)
+            needsPause = items.contains { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }
         }
+        let deferred = plan.order.positions.filter { confirmed[$0] && plan.items[$0].defersOwners }
+        guard !deferred.isEmpty else { return }
+        try await Task.sleep(for: Self.ownerPause)
+        _ = try await writeStage(deferred.map { [$0] }, addsOwners: true, &writer, warn: warn)
+    }
+
+    /// Returns the objects that it has tried to write.
+    private mutating func writeStage(
+        _ stage: [WriteOrder.Family], addsOwners: Bool, _ writer: inout V3RevertWriter, warn: (String) -> Void
+    )
+        async throws -> [UndeletePlan.Item]
+    {
+        var tried: [UndeletePlan.Item] = []
+        for _ in 0..<Self.maxAttempts {
+            try await refresh()
+            let families = stage.map { $0.map { plan.items[$0] }.filter { $0.verdict.isWrite && $0.awaitsOwners == addsOwners } }
+            tried += families.joined()
+            let outcomes = try await write(families, &writer)
+            state.written.formUnion(outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
+            state.ownRevisions = Set(writer.revisions)
+            for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) { warn(step.text) }
+            if !outcomes.contains(where: { $0.status == .conflict }) { break }
+        }
+        return tried
     }
 
     /// Ends a transaction early rather than within a family.
@@ -74,7 +88,7 @@ struct UndeleteRun {
         for family in families {
             var steps: [RevertStep] = []
             for item in family {
-                var undone = KeyDifference(before: item.target, last: item.change)
+                var undone = KeyDifference(before: item.next(after: state.states[item.key]), last: item.change)
                 undone.last.after = state.states[item.key]
                 for step in planner.add(undone, later: nil, liveLeases: leases, now: 0) {
                     if step.status == .planned { steps.append(step) } else { outcomes.append(step) }

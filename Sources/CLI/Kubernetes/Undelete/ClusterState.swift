@@ -10,7 +10,7 @@ package struct ClusterState {
                 states.filter { $0.key.isContainer && ObjectMetadata($0.value.value)?.deletionTimestamp == nil }.keys)
         }
     }
-    /// The objects that this run has written. It never writes one twice, which could undo another client's deletion.
+    /// The objects that this run has written. It never restores one twice, which could undo another client's deletion.
     package var written: Set<ObjectKey> = []
     /// The revisions of those writes, which identify an object whose UID is encrypted.
     package var ownRevisions: Set<Int64> = []

@@ -6,7 +6,7 @@ package struct UndeletePlan {
         case restore
         /// The object is terminating, and gets its earlier state back.
         case rescue
-        /// The object survived, and gets its owner reference back.
+        /// The object exists, and gets its owner reference back.
         case adopt
         /// The object is back.
         case present
@@ -28,7 +28,7 @@ package struct UndeletePlan {
 
     package struct Item: Sendable {
         package let node: ObjectNode
-        /// The state to write.
+        /// The state to bring back.
         package let target: KeyState
         package let change: KeyChange
         package fileprivate(set) var verdict: Verdict
@@ -36,6 +36,25 @@ package struct UndeletePlan {
         fileprivate let isRepeated: Bool
 
         package var key: ObjectKey { node.key }
+
+        /// Whether the object is restored without its owner references, and gets them in a second write.
+        ///
+        /// A garbage collector that notices a Pod before its ReplicaSet examines the ReplicaSet. It remembers the Deployment as
+        /// absent, and deletes the ReplicaSet, even if all three came in one transaction.
+        package fileprivate(set) var defersOwners = false
+
+        package var awaitsOwners: Bool { defersOwners && verdict == .adopt }
+
+        /// The state that the next write gives the object.
+        package func next(after current: KeyState?) -> KeyState {
+            if awaitsOwners, var state = current {
+                state.value = OwnerReferences.replacing(in: state.value, from: target.value) ?? state.value
+                return state
+            }
+            var state = target
+            if defersOwners, verdict == .restore { state.value = OwnerReferences.replacing(in: state.value) ?? state.value }
+            return state
+        }
     }
 
     /// The first one is the object that the delete request named.
@@ -62,6 +81,11 @@ package struct UndeletePlan {
         items =
             removed.prefix(1) + (removed.dropFirst() + orphans).sorted { $0.change.key.lexicographicallyPrecedes($1.change.key) }
         (order, index, self.restoresRepeated) = (WriteOrder(items.map(\.node)), ObjectIndex(items.map(\.node)), restoresRepeated)
+        let (lookup, nodes) = (index, items.map(\.node))
+        for (position, node) in nodes.enumerated() where !node.owners.isEmpty && !items[position].isOrphan {
+            guard case .protobuf = StoredValue(items[position].target.value) else { continue }
+            items[position].defersOwners = lookup.owners(of: node).contains { !nodes[$0].owners.isEmpty }
+        }
     }
 
     /// The owners that are not part of the deletion, each with a dependent.
@@ -112,6 +136,7 @@ package struct UndeletePlan {
             let isRootCA = item.key.isNamespaceDefault && item.key.resource == "configmaps"
             return isRootCA || current.service != nil && current.service == item.node.service ? .regenerated : .replaced
         }
+        if item.defersOwners, current.metadata?.owners.isEmpty == true, !current.isTerminating { return .adopt }
         return !current.isTerminating ? .present : isDeletedAgain ? .deletedAgain : .rescue
     }
 
