@@ -32,13 +32,13 @@ package enum SafeText {
         return result
     }
 
-    /// Returns one word for a POSIX shell.
+    /// Returns one word for a POSIX shell, zsh or fish. zsh expands `=ls`, and in fish a backslash escapes even within single quotes.
     package static func shellQuoted(_ text: String) -> String {
         let isPlain = text.unicodeScalars.allSatisfy {
             $0.isASCII && ($0.properties.isAlphabetic || ("0"..."9").contains($0) || "-_./:@=,+".unicodeScalars.contains($0))
         }
-        if isPlain, !text.isEmpty { return text }
-        return "'" + text.unicodeScalars.map { $0 == "'" ? "'\\''" : String($0) }.joined() + "'"
+        if isPlain, !text.isEmpty, !text.hasPrefix("=") { return text }
+        return "'" + text.unicodeScalars.map { $0 == "'" || $0 == "\\" ? "'\\\($0)'" : String($0) }.joined() + "'"
     }
 
     /// Control characters, line separators, and format characters, which include the bidirectional overrides.

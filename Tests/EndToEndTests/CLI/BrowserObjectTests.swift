@@ -107,7 +107,7 @@ struct BrowserObjectTests {
             try delete(path)
             let offered = try command(view, "key=/k/" + encoded(path))
             let isUndelete = offered.hasPrefix("etclitectl kube undelete ")
-            #expect(isUndelete == (path == paths[0]) && offered.contains(" --source "), "\(offered)")
+            #expect(isUndelete == ![paths[1], paths[3]].contains(path) && offered.contains(" --source "), "\(offered)")
             let flags = " --endpoints 127.0.0.1:\(server.port) --yes" + (isUndelete ? " --wait 0s" : "")
             let run = try Run(shell, ["-c", Program.client + String(offered.dropFirst("etclitectl".count)) + flags])
             let found = try client.call("kv/range", ["key": V3JSONClient.base64("/k/" + path)])

@@ -70,12 +70,11 @@ struct UndoAdvice {
         return (purpose + " (it shows a preview and asks first):", command(words))
     }
 
-    /// Quoting does not cover a word that `etclitectl` takes for a flag, one that zsh expands (`=ls`), control characters, which
-    /// act when they are pasted, or a backslash, which in fish escapes the closing quote.
+    /// Quoting does not cover a word that `etclitectl` takes for a flag, or control characters, which act when they are pasted.
     private static func isSafeArgument(_ word: String) -> Bool {
         let bytes = Array(word.utf8)
         guard let first = bytes.first else { return false }
-        return !"-=".utf8.contains(first) && !bytes.contains(UInt8(ascii: "\\")) && KeyFormat.isText(bytes)
+        return first != UInt8(ascii: "-") && KeyFormat.isText(bytes)
     }
 
     private func command(_ arguments: [String]) -> String {

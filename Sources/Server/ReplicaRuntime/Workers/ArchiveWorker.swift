@@ -73,7 +73,7 @@ package final class ArchiveWorker: @unchecked Sendable {
     static func prepare(archive path: String) throws(StorageError) {
         let advice =
             "grant this user write permission, or choose another --archive-dir. To see its owner and permissions, run: "
-            + "namei -l '\(path.replacing("'", with: "'\\''"))'"
+            + "namei -l \(ShellWord.quoted(path))"
         do { try FileOperations.makeDurableDirectory(DataDirectory(path: path).path) } catch {
             throw .rejected("cannot use the archive directory: \(error); \(advice)")
         }

@@ -73,8 +73,5 @@ struct NextStep {
     }
 
     /// Quotes a word for a shell, if necessary.
-    static func quoted(_ word: String) -> String {
-        if word.allSatisfy({ $0.isLetter || $0.isNumber || "/._-+:@=,".contains($0) }) { return word }
-        return "'" + word.replacing("'", with: "'\\''") + "'"
-    }
+    static func quoted(_ word: String) -> String { ShellWord.quoted(word) }
 }

@@ -67,7 +67,7 @@ package struct WALDirectory {
         throw .rejected(
             "\(directory.path) is a copy of \(original.path), and the log in WAL directory \(path) belongs to the original. "
                 + "Copy that directory too and name the copy with --wal-dir, or in the second line of \(directory.walLinkFile). "
-                + "For a copy in one file, run: etcliteutl backup \(Self.quote(original.path)) backup.db")
+                + "For a copy in one file, run: etcliteutl backup \(ShellWord.quoted(original.path)) backup.db")
     }
 
     func isOwned(by directory: DataDirectory) -> Bool { owner.map { FileOperations.isSame($0.path, directory.path) } ?? false }
@@ -98,10 +98,5 @@ package struct WALDirectory {
         }
     }
 
-    private var quoted: String { Self.quote(path) }
-
-    static func quote(_ word: String) -> String {
-        if word.allSatisfy({ $0.isLetter || $0.isNumber || "/._-".contains($0) }) { return word }
-        return "'" + word.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\\''") + "'"
-    }
+    private var quoted: String { ShellWord.quoted(path) }
 }
