@@ -183,7 +183,8 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-            "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Kubernetes", "Presentation", protobuf, subprocess,
+            "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Kubernetes", "Presentation", "StorageFiles", protobuf,
+            subprocess,
         ]
             + nio),
     module(

@@ -77,7 +77,7 @@ private enum Boundaries {
             ],
             "Ctl": [
                 "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
-                "V2Store", "Manual", "InspectProto", "GRPCTransport", "HistoryStore", "Kubernetes",
+                "V2Store", "Manual", "InspectProto", "GRPCTransport", "HistoryStore", "Kubernetes", "StorageFiles",
             ],
             "Manual": [], "Kubernetes": ["History"], "Presentation": ["History", "Kubernetes", "MVCC"],
             "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],

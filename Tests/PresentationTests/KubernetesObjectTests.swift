@@ -15,7 +15,8 @@ struct KubernetesObjectTests {
     private func secret(_ password: String) -> [UInt8] {
         let applied = entry(12, "kubectl.kubernetes.io/last-applied-configuration", #"{"stringData":{"a":"\#(password)"}}"#)
         return stored(
-            kind: "Secret", field(1, applied, entry(12, "team", "shop")), entry(2, "a", password), entry(2, "b", "same"))
+            kind: "Secret", field(1, applied, entry(12, "meta.helm.sh/release-name", "shop"), entry(12, "token", "hunter")),
+            entry(2, "a", password), entry(2, "b", "same"))
     }
 
     @Test func keysAreParsedAndRebuilt() {
@@ -73,7 +74,7 @@ struct KubernetesObjectTests {
     @Test func secretDataIsHiddenInEveryEncoding() throws {
         let revealed = try #require(KubernetesObject(secret("hunter"), options: .init(showsSecrets: true)))
         #expect(revealed.tree.yaml.contains("a: aHVudGVy") && !revealed.hidesSecrets)
-        #expect(try decode(secret("hunter")).hidesSecrets && ValueDisplay(secret("hunter")).text.contains("team: shop"))
+        #expect(try decode(secret("hunter")).hidesSecrets && ValueDisplay(secret("hunter")).text.contains("release-name: shop"))
         let values = [
             secret("hunter"), bytes(revealed.tree.line), bytes(revealed.tree.line + "}"),
             stored(kind: "Secret", entry(2, "a", "hunter"), [0x10, 1]), stored(kind: "Secret", entry(2, "a", "hunter"), [0xff]),

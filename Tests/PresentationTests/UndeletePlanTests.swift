@@ -25,8 +25,11 @@ final class UndeletePlanTests {
         states[key] = after
     }
 
-    private func put(_ paths: String..., uid: String? = nil, owners: [String] = [], marked: Bool = false, spec: String = "{}") {
-        let references = owners.map { #"{"apiVersion":"apps/v1","kind":"Deployment","name":"\#($0)","uid":"\#($0)"}"# }
+    private func put(
+        _ paths: String..., uid: String? = nil, owners: [String] = [], kind: String = "Deployment", marked: Bool = false,
+        spec: String = "{}"
+    ) {
+        let references = owners.map { #"{"apiVersion":"apps/v1","kind":"\#(kind)","name":"\#($0)","uid":"\#($0)"}"# }
         let more = #""ownerReferences":[\#(references.joined(separator: ","))]"# + (marked ? #","deletionTimestamp":"t""# : "")
         for path in paths {
             write(
@@ -216,6 +219,66 @@ final class UndeletePlanTests {
         #expect(try caveat().contains("may be gone"))
         put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"claim"},"persistentVolumeReclaimPolicy":"Retain"}"#)
         #expect(try caveat() == "")
+    }
+
+    @Test func volumeThatKubernetesWouldWipeWaitsForItsClaim() throws {
+        let claim = "persistentvolumeclaims/n/c"
+        put(
+            "persistentvolumes/disk",
+            spec: #"{"claimRef":{"namespace":"n","name":"c","uid":"c"},"persistentVolumeReclaimPolicy":"Delete"}"#)
+        delete("persistentvolumes/disk")
+        #expect(try verdicts("disk") == ["disk": .needsClaim(key(claim))])
+        put(claim, uid: "new")
+        #expect(try verdicts("disk") == ["disk": .needsClaim(key(claim))])
+        put(claim)
+        #expect(try verdicts("disk") == ["disk": .restore])
+    }
+
+    @Test(arguments: [false, true]) func adoptedObjectThatIsDeletedIsMissing(isHeld: Bool) throws {
+        put("deployments/n/web", marked: true)
+        put("replicasets/n/set")
+        put("deployments/n/web")
+        put("replicasets/n/set", owners: ["web"])
+        var (plan, cluster) = try plan("web")
+        if isHeld { put("replicasets/n/set", owners: ["web"], marked: true) } else { delete("replicasets/n/set") }
+        (cluster.states, cluster.written) = (states, [key("replicasets/n/set")])
+        plan.compare(with: cluster)
+        #expect(plan.missing.map(\.key.name) == ["set"])
+    }
+
+    @Test func podThatCannotRunAgainIsLeftToItsControllerOrIsAConflict() throws {
+        put("minions/host")
+        for marked in [false, true] {
+            put("namespaces/n", "pods/n/bare", marked: marked, spec: #"{"nodeName":"host"}"#)
+            put("pods/n/pod", owners: ["set"], kind: "ReplicaSet", marked: marked, spec: #"{"nodeName":"host"}"#)
+        }
+        #expect(try verdicts("n") == ["n": .rescue, "bare": .stopping, "pod": .regenerated])
+        delete("pods/n/bare", "pods/n/pod")
+        #expect(try verdicts("n") == ["n": .rescue, "bare": .restore, "pod": .restore])
+        delete("minions/host")
+        #expect(try verdicts("n") == ["n": .rescue, "bare": .needsNode(key("minions/host")), "pod": .regenerated])
+        put("pods/n/bare", "pods/n/pod", uid: "new")
+        #expect(try verdicts("n") == ["n": .rescue, "bare": .replaced, "pod": .regenerated])
+    }
+
+    @Test func dependentThatWasRecreatedDuringTheDeletionReturnsWithoutForce() throws {
+        put("deployments/n/web", marked: true)
+        delete("replicasets/n/set")
+        put("replicasets/n/set", uid: "second", owners: ["web"])
+        delete("replicasets/n/set", "deployments/n/web")
+        #expect(try verdicts("web")["set"] == .restore)
+        put("replicasets/n/set", uid: "third")
+        delete("replicasets/n/set")
+        #expect(try verdicts("web")["set"] == .deletedAgain)
+    }
+
+    @Test func editDuringTheDeletionHasACaveat() throws {
+        put("secrets/n/rotated", "secrets/n/same", owners: ["web"])
+        put("deployments/n/web", marked: true)
+        put("secrets/n/rotated", owners: ["web"], spec: "1")
+        delete("deployments/n/web", "secrets/n/rotated", "secrets/n/same")
+        let (plan, cluster) = try plan("web")
+        #expect(plan.items.filter { cluster.caveat(for: $0) != nil }.map(\.key.name) == ["rotated"])
     }
 
     @Test func containersComeFirstFamiliesTogetherAndEncryptedValuesLast() {

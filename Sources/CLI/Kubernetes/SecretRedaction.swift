@@ -3,6 +3,10 @@ import GoCompat
 /// Replaces the data of a Secret with placeholders. All members stay in their places, which `FieldChange` relies on.
 enum SecretRedaction {
     private static let placeholder = JSONValue("(hidden)")
+    private static let harmlessAnnotations = [
+        "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid", "meta.helm.sh/release-name",
+        "meta.helm.sh/release-namespace",
+    ]
 
     /// It hides every field that is not known to be harmless, because malformed data appears under a number.
     static func redact(_ secret: JSONValue) -> JSONValue {
@@ -16,11 +20,10 @@ enum SecretRedaction {
         }
     }
 
-    /// `kubectl apply` copies the whole object into an annotation as JSON, and other tools do so under other names.
+    /// `kubectl apply` copies the whole object into an annotation as JSON. Other tools store a compressed copy, or a token.
     private static func redactMetadata(_ name: String, _ value: JSONValue) -> JSONValue {
         guard name == "annotations" else { return Int(name) == nil ? value : placeholder }
-        return mapMembers(of: value) { _, text in text.scalarText?.utf8.contains(UInt8(ascii: "{")) == false ? text : placeholder
-        }
+        return mapMembers(of: value) { name, text in harmlessAnnotations.contains(name) ? text : placeholder }
     }
 
     private static func mapMembers(of value: JSONValue, _ transform: (String, JSONValue) -> JSONValue) -> JSONValue {

@@ -56,6 +56,13 @@ extension UndeletePlan.Item {
         case .staysOrphaned: ("skip", "it lost its owner reference, and was changed or deleted since")
         case .needsContainer(let container): ("conflict", "first undelete \(container.argumentText)")
         case .needsOwner(let owner): ("skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
+        case .stopping: ("conflict", "its kubelet is stopping it, which cannot be cancelled; repeat this once it is gone")
+        case .needsNode(let node): ("conflict", "its node \(node.name) is gone; apply `kube get` without the nodeName")
+        case .needsClaim(let claim):
+            (
+                "conflict",
+                "Kubernetes would delete its storage; first undelete \(claim.argumentText), or apply `kube get` with the policy Retain"
+            )
         case .addressTaken(let address, let holder):
             (
                 "conflict",

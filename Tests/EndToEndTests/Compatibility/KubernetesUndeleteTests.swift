@@ -142,7 +142,7 @@ private final class UndeleteRehearsal {
     private func undeleteEverything() throws {
         let listed = try kube("deleted --since 1h")
         let lines = [
-            "deleted  crd databases.example.com  with 300 configmaps, 150 databases.example.com",
+            "deleted  crd databases.example.com  with 430 configmaps, 150 databases.example.com",
             "deleted  rolebindings reader -n other",
             "background -n apps  with 3 pods, 1 replicasets", "foreground -n apps  with 3 pods, 1 replicasets",
             "orphan -n apps  with 1 orphaned",
@@ -160,9 +160,8 @@ private final class UndeleteRehearsal {
         #expect(try kube("undelete namespace vault --yes --wait 1s").contains("login -n vault  WARNING: encrypted at rest"))
 
         // The first run is killed after it has rescued the namespace, and before it has written the contents.
-        let interrupted = try start("undelete namespace held --yes")
-        try wait { try count("serviceaccounts/held/default") == 1 }
-        interrupted.kill()
+        let interrupted = try start("undelete namespace held --yes", failpoint: "undelete.after-stage")
+        try #require(interrupted.wait(seconds: 180) == .signal(SIGKILL), "\(interrupted.text)")
         try #require(try count("deployments/held/") == 0)
         #expect(try kube("undelete namespace held --yes --wait 5s").contains("rescue    configmaps anchor"))
         for policy in Self.policies { try kube("undelete deployment \(policy) -n apps --yes --wait 1s") }
@@ -175,14 +174,14 @@ private final class UndeleteRehearsal {
         try wait { try count("configmaps/pg/probe") + count("example.com/databases/pg/probe") == 0 }
     }
 
-    /// Each one owns two ConfigMaps.
+    /// Each one owns two ConfigMaps, but `db0` more than fit in a transaction.
     private func createDatabases(_ names: [String]) throws {
         let type = "apiVersion: example.com/v1, kind: Database"
         let uids = try create(names.map { "{\(type), metadata: {name: \($0), namespace: pg}}" })
         try create(
             zip(names, uids).flatMap { name, uid in
                 let owners = "ownerReferences: [{\(type), name: \(name), uid: \(uid)}]"
-                return ["a", "b"].map {
+                return (0..<(name == "db0" ? 132 : 2)).map {
                     "{apiVersion: v1, kind: ConfigMap, metadata: {name: \(name)-\($0), namespace: pg, \(owners)}}"
                 }
             })
@@ -237,9 +236,11 @@ private final class UndeleteRehearsal {
         return run.text
     }
 
-    private func start(_ line: String) throws -> Child {
+    private func start(_ line: String, failpoint: String = "") throws -> Child {
         let words = ["kube"] + line.split(separator: " ").map(String.init) + (source.map { ["--source", $0] } ?? [])
-        return try Child(Program.client, words, environment: environment, output: testDir("kube.log"))
+        return try Child(
+            Program.client, words, environment: environment.merging(["ETCLITE_FAILPOINT": failpoint]) { $1 },
+            output: testDir("kube.log"))
     }
 
     @discardableResult

@@ -129,5 +129,7 @@ struct PastObjectTests {
                 == ordered.map(\.0))
         try store.delete(ordered[2].0)
         #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains(warning))
+        try store.put([ordered[0].0: object("Namespace", "shop")])
+        #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains("whose owner was deleted"))
     }
 }

@@ -22,10 +22,10 @@ struct UndeleteTests {
         return keys
     }
 
-    private func start(_ words: [String], _ store: RevertFixture) throws -> Child {
+    private func start(_ words: [String], _ store: RevertFixture, failpoint: String = "") throws -> Child {
         try Child(
             Program.client, ["kube"] + words + ["--etcd-prefix", "/k8s", "--endpoints", "127.0.0.1:\(store.server.port)"],
-            environment: ["TMPDIR": store.testDir("."), "ETCDCTL_COMMAND_TIMEOUT": "60s"],
+            environment: ["TMPDIR": store.testDir("."), "ETCDCTL_COMMAND_TIMEOUT": "60s", "ETCLITE_FAILPOINT": failpoint],
             output: store.testDir(UUID().uuidString))
     }
 
@@ -60,9 +60,8 @@ struct UndeleteTests {
     func killedUndeleteIsFinishedByThePrintedCommand(isHistoryLost: Bool) throws {
         let store = try RevertFixture()
         let keys = try deleteNamespace(in: store)
-        let first = try start(undelete + ["--yes"], store)
-        try #require(try eventually { try store.values()[namespace] == keys[namespace] }, "\(first.text)")
-        first.kill()
+        let first = try start(undelete + ["--yes"], store, failpoint: "undelete.after-stage")
+        try #require(first.wait(seconds: 60) == .signal(SIGKILL), "\(first.text)")
         try #require(try store.values().count == 1)
         if isHistoryLost {
             try store.ctl("forget", "--before", "now", "--yes")
@@ -89,15 +88,56 @@ struct UndeleteTests {
     @Test func keepsWhatIsCreatedMeanwhileAndReportsWhatTheDeletionStillTook() throws {
         let store = try RevertFixture()
         var keys = try deleteNamespace(in: store, adding: ["/k8s/pods/shop/late": object("late")])
-        let child = try start(undelete + ["--yes"], store)
-        try #require(eventually { child.text.contains("Preview:") }, "\(child.text)")
-        try store.delete("/k8s/pods/shop/late")
         keys["/k8s/secrets/shop/a"] = object("new")
-        try store.put(["/k8s/secrets/shop/a": object("new")])
+        let child = try store.revert(undelete + ["--etcd-prefix", "/k8s"], command: "kube", answering: "y") {
+            try store.delete("/k8s/pods/shop/late")
+            try store.put(["/k8s/secrets/shop/a": object("new")])
+        }
         #expect(child.wait(seconds: 60) == .exit(1), "\(child.text)")
         #expect(child.text.contains("restore   pods late") && child.text.contains("conflict  secrets a"), "\(child.text)")
         try kube(undelete + ["--yes"], store, status: 1)
         #expect(try store.values() == keys)
+    }
+
+    @Test func sourceOfAnotherKubernetesClusterNeedsAFlag() throws {
+        let (store, other, system) = (try RevertFixture(), try RevertFixture(), "/k8s/namespaces/kube-system")
+        _ = try deleteNamespace(in: store, adding: [system: object("production")])
+        try store.delete(namespace)
+        let source = ["--source", store.testDir("data"), "--yes"]
+        try kube(undelete + source + ["--dry-run"], other)
+        try other.put([system: object("production")])
+        try kube(undelete + source + ["--dry-run"], other)
+        try other.put([system: object("staging")])
+        #expect(try kube(undelete + source, other, status: 1).contains("add --other-cluster"))
+        #expect(try other.revert(["/k8s/", "--to", "@2", "--etcd-prefix", "/k8s"] + source).text.contains("add --other-cluster"))
+        #expect(try other.values().count == 1)
+        try kube(undelete + source + ["--other-cluster"], other)
+    }
+
+    @Test func failsIfTheSourceEndsDuringTheDeletion() throws {
+        let (stale, store) = (try RevertFixture(), try RevertFixture())
+        for each in [stale, store] { _ = try deleteNamespace(in: each, adding: ["/k8s/pods/shop/late": object("late")]) }
+        for key in ["/k8s/pods/shop/late", namespace] { try store.delete(key) }
+        let output = try kube(undelete + ["--source", stale.testDir("data"), "--yes"], store, status: 1)
+        #expect(output.contains("Warning: the history stops") && output.contains("3 back, but that may not be all"), "\(output)")
+    }
+
+    @Test func failsUntilTheEncryptedSecretOfACustomResourceIsBack() throws {
+        let (store, owner, secret) = (try RevertFixture(), "/k8s/example.com/dbs/shop/db", "/k8s/secrets/shop/sealed")
+        let (crd, claim) = (
+            "/k8s/apiextensions.k8s.io/customresourcedefinitions/dbs.example.com", "/k8s/persistentvolumeclaims/shop/new"
+        )
+        try store.put([namespace: object("shop"), crd: object("crd"), owner: object("db"), secret: "k8s:enc:aescbc:v1:key:x"])
+        try store.delete(owner)
+        try store.put([claim: object("new")])
+        for key in [secret, claim] { try store.delete(key) }
+        let flags = ["-n", "shop", "--yes", "--wait", "0s"]
+        let output = try kube(["undelete", "dbs.example.com", "db"] + flags, store, status: 1)
+        #expect(output.contains("not be all:\nsecrets sealed") && output.contains("new -n shop was created and"), "\(output)")
+        try kube(["undelete", "secret", "sealed"] + flags, store)
+        try store.put([secret: "k8s:enc:aescbc:v1:key:updated"])
+        try kube(["undelete", "secret", "sealed"] + flags, store)
+        try kube(["undelete", "dbs.example.com", "db"] + flags, store)
     }
 
     @Test func ownerComesBackFromABackupAndEncryptedNeighboursAreNamed() throws {

@@ -47,11 +47,13 @@ final class RevertFixture {
     }
 
     /// Runs a revert, calls `atPrompt` once it asks, and then answers.
-    func revert(_ arguments: [String], answering answer: String, atPrompt: () throws -> Void = {}) throws -> Child {
+    func revert(_ arguments: [String], command: String = "revert", answering answer: String, atPrompt: () throws -> Void = {})
+        throws -> Child
+    {
         let signal = testDir("answer-\(UUID().uuidString)")
         let script = #"(while [ ! -e "$0" ] && [ -d "${0%/*}" ]; do sleep 0.05; done; echo \#(answer)) | "$@""#
         let child = try Child(
-            "sh", ["-c", script, signal, Program.client, "revert"] + connection + arguments, environment: planEnvironment,
+            "sh", ["-c", script, signal, Program.client, command] + connection + arguments, environment: planEnvironment,
             output: signal + ".log")
         guard eventually(within: 60, { child.text.contains("[y/N]") }) else { throw Failure("no question: \(child.text)") }
         try atPrompt()

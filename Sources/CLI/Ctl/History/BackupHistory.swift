@@ -8,7 +8,7 @@ final class BackupHistory: HistorySource {
     let space = KeySpace.v3
     let isFiltered = false
     let now: HistoryPosition
-    private let backup: FileHistory
+    let backup: FileHistory
     private let target: TargetCluster
 
     /// The backup's own state.

@@ -1,11 +1,15 @@
 import EtcdFormats
+import GoCompat
 import History
 import HistoryStore
+import Kubernetes
 import Presentation
 import Recovery
 
 /// The v3 history in a data directory, a backup or an archive, up to the state that it had when it was first opened.
 final class FileHistory: HistorySource {
+    static let otherClusterFlag = Flag("other-cluster", kind: .bool, usage: "accept a --source of another Kubernetes cluster")
+
     let space = KeySpace.v3
     let isFiltered = false
     let now: HistoryPosition
@@ -38,6 +42,30 @@ final class FileHistory: HistorySource {
         }
         openView = view
         return view
+    }
+
+    /// Rejects a target that is known to be another Kubernetes cluster, where every guard for an absent key would hold.
+    ///
+    /// The UID of `kube-system` survives a restore and a migration, which the store's cluster ID does not.
+    func requireSameCluster(as target: TargetCluster, flags: ParsedFlags) async throws {
+        func uid(_ state: KeyState?) -> String? { state.flatMap { ObjectMetadata($0.value)?.uid } }
+        let key = ObjectKey(resource: "namespaces", name: "kube-system").bytes(prefix: flags.string("etcd-prefix"))
+        guard !flags.bool("other-cluster") else { return }
+        let present: String?
+        do { present = uid(try await target.states(of: [key])[key]) } catch V3.CallError.rejected(_, TargetCluster.deniedMessage)
+        {
+            return
+        }
+        guard let present else { return }
+        // An archive was opened without its base snapshots, and may have none.
+        let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil
+        let states =
+            try? view().kind == .archive ? Self.open(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
+        guard let own = uid(try? states?.state(of: key, in: .v3, at: now.index)), own != present else { return }
+        let endpoints = target.client.endpoints.map(\.text).joined(separator: ",")
+        throw CommandError(
+            v3: "\(path) is of another Kubernetes cluster than \(endpoints): their kube-system namespaces have different UIDs. "
+                + "Check --endpoints, or add --other-cluster to write there anyway")
     }
 
     func pause() { if openView?.isRunning == true { openView = nil } }

@@ -1,6 +1,7 @@
 import History
 import Kubernetes
 import MVCC
+import Presentation
 
 /// The changes from which one deletion is reconstructed. They are all that an undelete needs from the history.
 struct DeletionRecord {
@@ -11,6 +12,12 @@ struct DeletionRecord {
     private(set) var before: [ObjectKey: KeyState] = [:]
     /// The last changes of the encrypted objects that changed since, without values.
     var encrypted: [(key: ObjectKey, last: KeyChange)] = []
+    /// The same for the claims and Secrets that were created since, and are gone again.
+    var transient: [(key: ObjectKey, last: KeyChange)] = []
+    /// The revisions that created an object with exactly its old value.
+    private(set) var restoringRevisions: Set<Int64> = []
+    /// Where the history ends, or has a gap. Nil for a saved record.
+    var end: HistoryPosition?
     var hasLaterGap = false
     private var log: DeletionLog
     private let prefix: String
@@ -21,9 +28,33 @@ struct DeletionRecord {
         guard let key = ObjectKey(change.key, prefix: prefix) else { return }
         if log.add(change) || before[key] == nil { changes.append(change) }
         before[key] = before[key] ?? change.before
+        if change.before == nil, let after = change.after, after.value == before[key]?.value {
+            restoringRevisions.insert(after.created)
+        }
     }
 
     var deletion: Deletion? { log.deletions().first { $0.root.node.key == root } }
+
+    /// The reasons to believe that the deletion took more than the record shows, each with what to do.
+    ///
+    /// - Parameter revision: That of the cluster before the undelete.
+    func doubts(at revision: Int64) -> [String] {
+        guard let deletion else { return [] }
+        var doubts = deletion.likelyMembers(among: encrypted).map {
+            "\($0.argumentText) is encrypted, and this deletion probably took it or left it terminating. Check it with kubectl, "
+                + "and undelete it by name once it is gone."
+        }
+        if deletion.root.node.metadata == nil, root.isContainer, deletion.removals.count == 1 {
+            doubts.append(
+                "the start of this deletion is encrypted, so the contents are not found. Use `etclitectl revert` for them.")
+        }
+        if let end, end.revision < revision, deletion.mayContinue(after: end.time) {
+            doubts.append(
+                "the history stops at \(end.text), when the deletion may have been under way. "
+                    + "For the rest, give a --source that reaches further, or a backup from before the deletion.")
+        }
+        return doubts
+    }
 }
 
 /// Reads the deletions of Kubernetes objects from a history. It never reads events and leases, which are most of the changes.
@@ -96,11 +127,18 @@ struct DeletionReader {
     private func record(of root: ObjectKey, after start: UInt64, upTo end: UInt64) async throws -> DeletionRecord {
         var record = DeletionRecord(of: root, prefix: prefix)
         record.hasLaterGap = end < history.now.index
+        record.end = await history.allWindows().first { record.hasLaterGap && $0.end.index == end }?.end ?? history.now
         var (nodes, lastIndexes) = ([ObjectNode](), [ObjectKey: UInt64]())
         for keys in lastingKeys {
             try await history.visitDifferences(of: keys, after: start, upTo: end) { differences in
                 for difference in differences {
-                    guard let before = difference.before, let key = ObjectKey(difference.key, prefix: prefix) else { continue }
+                    guard let key = ObjectKey(difference.key, prefix: prefix) else { continue }
+                    guard let before = difference.before else {
+                        if difference.after == nil, ["persistentvolumeclaims", "secrets"].contains(key.qualifiedResource) {
+                            record.transient.append((key, difference.last.withoutValues))
+                        }
+                        continue
+                    }
                     nodes.append(ObjectNode(key, value: before.value))
                     lastIndexes[key] = difference.last.index
                     if StoredValue.isEncrypted(before.value) { record.encrypted.append((key, difference.last.withoutValues)) }

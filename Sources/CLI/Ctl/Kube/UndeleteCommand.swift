@@ -26,7 +26,7 @@ final class UndeleteCommand {
             Flag("wait", kind: .duration(default: 40_000_000_000, text: "40s"), usage: "how long the objects must stay"),
             Flag("plan", kind: .string(), usage: "the file of an unfinished undelete, in case the history has lost the deletion"),
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
-            Flag("yes", "y", kind: .bool, usage: "do not ask"),
+            Flag("yes", "y", kind: .bool, usage: "do not ask"), FileHistory.otherClusterFlag,
         ], action: .v3(run))
 
     private let invocation: V3.Invocation
@@ -36,6 +36,8 @@ final class UndeleteCommand {
     private let record: DeletionRecord
     private let deletion: Deletion
     private let isFiltered: Bool
+    /// That of the cluster, before the history was opened.
+    private let revision: Int64
     private var saved: RevertPlan?
 
     private var console: Console { invocation.console }
@@ -46,10 +48,13 @@ final class UndeleteCommand {
     private init(_ invocation: V3.Invocation) async throws {
         let (flags, isJSON, until) = (invocation.flags, try invocation.printsJSON(), try invocation.moment("until"))
         let cluster = try await TargetCluster(invocation)
+        let status = try await cluster.status()
         let reader = try await DeletionReader(invocation, target: cluster)
+        let files = reader.history as? FileHistory ?? (reader.history as? BackupHistory)?.backup
+        try await files?.requireSameCluster(as: cluster, flags: flags)
         let root = try await invocation.objectKey(history: reader.history, cluster: cluster)
         let subject = RevertPlan.Subject(
-            cluster: try await cluster.status().clusterID, api: KeySpace.v3.rawValue,
+            cluster: status.clusterID, api: KeySpace.v3.rawValue,
             key: Data(root.bytes(prefix: reader.prefix)),
             rangeEnd: Data("undelete".utf8), isFromFiles: flags.given.contains("source"))
         let saved = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
@@ -77,12 +82,13 @@ final class UndeleteCommand {
                         + "or give an older archive or backup as --source")
         }
         (self.invocation, self.isJSON, self.cluster, self.subject, self.saved) = (invocation, isJSON, cluster, subject, saved)
-        (record, self.deletion, isFiltered) = (found, deletion, reader.history.isFiltered)
+        (record, self.deletion, isFiltered, revision) = (found, deletion, reader.history.isFiltered, status.revision)
     }
 
     private func execute() async throws {
         let plan = UndeletePlan(deletion, before: record.before, restoresRepeated: flags.bool("force"))
-        var run = try await UndeleteRun(plan, cluster, prefix: flags.string("etcd-prefix"))
+        var run = try await UndeleteRun(
+            plan, cluster, prefix: flags.string("etcd-prefix"), earlierRevisions: record.restoringRevisions)
         let caveats = printPreview(run)
         defer { if isJSON { for item in run.plan.items { console.line(item.json(caveat: caveats[item.key]).line) } } }
         if flags.bool("dry-run") { return }
@@ -94,25 +100,35 @@ final class UndeleteCommand {
             console.errorLine("If this is interrupted, finish it with the same credentials and: \(commandLine)")
             try await run.write(warn: console.errorLine)
         }
+        var latest = record
         // Even without writes, because an interrupted run may have made them a moment ago.
         if !run.state.written.isEmpty || run.plan.missing.isEmpty {
             let wait = max(flags.duration("wait"), 0)
             say("Written: \(run.state.written.count). Checking for \(wait / 1_000_000_000) s that Kubernetes keeps the objects.")
             try await run.watch(for: .nanoseconds(wait))
-            if let larger = try await planWithLateRemovals() { try await run.refresh(replacingPlan: larger) }
+            latest = try await rereadRecord() ?? record
+            if let later = latest.deletion, !later.keys.isSubset(of: deletion.keys) {
+                try await run.refresh(
+                    replacingPlan: UndeletePlan(later, before: latest.before, restoresRepeated: flags.bool("force")))
+            }
         }
         try requireComplete(run.plan)
         if let saved, !saved.remove() { console.errorLine("The old values stay in \(saved.path). Remove it.") }
-        say("Done: \(run.plan.items.count { $0.verdict == .present }) back, and still there.")
+        let (back, doubts) = (run.plan.items.count { $0.verdict == .present }, latest.doubts(at: revision))
+        guard doubts.isEmpty else {
+            throw CommandError(v3: (["\(back) back, but that may not be all:"] + doubts).joined(separator: "\n"))
+        }
+        for item in run.plan.items where item.verdict != .present && run.state.written.contains(item.key) {
+            say(item.text(caveat: nil))
+        }
+        say("Done: \(back) back, and still there.")
     }
 
-    /// The deletion may have been under way during the preview. Returns nil if it has removed nothing more.
-    private func planWithLateRemovals() async throws -> UndeletePlan? {
+    /// The deletion may have been under way during the preview. Returns nil if the history has lost it.
+    private func rereadRecord() async throws -> DeletionRecord? {
         let index = deletion.root.change.index
-        guard let record = try await DeletionReader(invocation, target: cluster).record(of: record.root, until: index),
-            let later = record.deletion, later.root.change.index == index, !later.keys.isSubset(of: deletion.keys)
-        else { return nil }
-        return UndeletePlan(later, before: record.before, restoresRepeated: flags.bool("force"))
+        let later = try await DeletionReader(invocation, target: cluster).record(of: record.root, until: index)
+        return later?.deletion?.root.change.index == index ? later : nil
     }
 
     private func say(_ text: String) { isJSON ? console.errorLine(text) : console.line(text) }
@@ -131,19 +147,29 @@ final class UndeleteCommand {
                 "Preview: \(writes.count) to write, \(run.plan.items.count - items.count) already back, \(items.count - writes.count) left alone."
             )
         }
-        for key in deletion.suspects(among: record.encrypted) {
+        printWarnings()
+        return caveats
+    }
+
+    private func printWarnings() {
+        let likely = Set(deletion.likelyMembers(among: record.encrypted))
+        for key in deletion.suspects(among: record.encrypted) where !likely.contains(key) {
             say(
                 "Warning: \(key.argumentText) is left alone. It is encrypted, so nothing tells whether this deletion affected it."
             )
         }
-        if deletion.root.node.metadata == nil, record.root.isContainer {
+        for key in deletion.suspects(among: record.transient.filter { deletion.mayBeRunning(at: $0.last.time) }) {
+            say("Warning: \(key.argumentText) was created and deleted during this deletion. If you need it, undelete it by name.")
+        }
+        for doubt in record.doubts(at: revision) { say("Warning: " + doubt) }
+        if record.hasLaterGap {
+            say("Warning: the history lacks some later changes, so what was deleted then is unknown.")
+        } else if let end = record.end, end.revision < revision {
             say(
-                "Warning: the start of this deletion is encrypted, so the contents are not found. Use `etclitectl revert` for them."
+                "The source ends at \(end.text), and the cluster is at revision \(revision). What was deleted in between is unknown."
             )
         }
-        if record.hasLaterGap { say("Warning: the history lacks some later changes, so what was deleted then is unknown.") }
         if isFiltered { say("Warning: objects that you may not read are left out.") }
-        return caveats
     }
 
     private func requireComplete(_ plan: UndeletePlan) throws(CommandError) {
@@ -172,7 +198,7 @@ final class UndeleteCommand {
         for name in ["source", "timeline", "etcd-prefix"] where flags.given.contains(name) {
             words += ["--" + name, flags.string(name)]
         }
-        if flags.bool("force") { words.append("--force") }
+        words += ["force", "other-cluster"].filter(flags.bool).map { "--" + $0 }
         if let saved { words += ["--plan", saved.path] }
         return words.map(SafeText.shellQuoted).joined(separator: " ")
     }

@@ -1,5 +1,6 @@
 import History
 import Kubernetes
+import StorageFiles
 
 /// Compares the plan of an undelete with the cluster, and writes it with the planner and the guarded writer of `revert`.
 struct UndeleteRun {
@@ -16,8 +17,9 @@ struct UndeleteRun {
     private let cluster: TargetCluster
     private let prefix: String
 
-    init(_ plan: UndeletePlan, _ cluster: TargetCluster, prefix: String) async throws {
+    init(_ plan: UndeletePlan, _ cluster: TargetCluster, prefix: String, earlierRevisions: Set<Int64>) async throws {
         (self.plan, self.cluster, self.prefix) = (plan, cluster, prefix)
+        state.ownRevisions = earlierRevisions
         let groups = Set(plan.outsideOwners.map(\.owner.group).filter { $0.contains(".") })
         var crds: [[UInt8]] = []
         if !groups.isEmpty {
@@ -52,6 +54,7 @@ struct UndeleteRun {
         for stage in plan.order.stages where stage.joined().contains(where: { confirmed[$0] }) {
             if needsPause { try await Task.sleep(for: Self.containerPause) }
             let items = try await writeStage(stage.map { $0.filter { confirmed[$0] } }, addsOwners: false, &writer, warn: warn)
+            Failpoint.hit("undelete.after-stage")
             needsPause = items.contains { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }
         }
         let deferred = plan.order.positions.filter { confirmed[$0] && plan.items[$0].defersOwners }
@@ -73,7 +76,7 @@ struct UndeleteRun {
             tried += families.joined()
             let outcomes = try await write(families, &writer)
             state.written.formUnion(outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
-            state.ownRevisions = Set(writer.revisions)
+            state.ownRevisions.formUnion(writer.revisions)
             for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) { warn(step.text) }
             if !outcomes.contains(where: { $0.status == .conflict }) { break }
         }

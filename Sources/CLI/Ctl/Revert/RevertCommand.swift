@@ -32,7 +32,7 @@ final class RevertCommand {
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
-            KubeCommands.prefixFlag,
+            KubeCommands.prefixFlag, FileHistory.otherClusterFlag,
         ] + V3.Invocation.sourceFlags, action: .v3(run))
 
     private let invocation: V3.Invocation
@@ -250,6 +250,7 @@ final class RevertCommand {
         let endpoints = pass.cluster.client.endpoints.map(\.text).joined(separator: ",")
         let words =
             ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to)", "--until", "\(until)"] + named + options
+            + given("other-cluster")
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         return (words + (key.hasPrefix("-") ? ["--", key] : [key])).map(SafeText.shellQuoted).joined(separator: " ")
     }

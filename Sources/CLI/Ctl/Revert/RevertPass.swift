@@ -51,6 +51,6 @@ struct RevertPass {
         source.history.pause()
         let warning = try await objects.terminationWarning(in: cluster)
         for step in planner.finish() + objects.orderedSteps { try await body(step, &writer) }
-        if let warning { warn(warning) }
+        if let warning = warning ?? objects.ownerWarning { warn(warning) }
     }
 }

@@ -29,6 +29,7 @@ struct RevertSetup {
         let connection = try await InspectClient(invocation, usesToken: keys.space == .v3)
         let (history, present): (any HistorySource, PresentStates?)
         if let files {
+            try await files.requireSameCluster(as: TargetCluster(connection), flags: flags)
             present = try await PresentStates(TargetCluster(connection))
             history = if files.isBackup { try await BackupHistory(files, TargetCluster(connection)) } else { files }
         } else {

@@ -28,6 +28,13 @@ struct RevertedObjects {
         return true
     }
 
+    /// A revert has the order of an undelete, but neither its pauses nor its check afterwards.
+    var ownerWarning: String? {
+        guard nodes.contains(where: { !$0.owners.isEmpty }) else { return nil }
+        return "Kubernetes may delete objects again whose owner was deleted, even if it is restored too; "
+            + "`etclitectl kube undelete` guards against that, and checks that they stay"
+    }
+
     /// Names the objects that will be terminating after the revert: those that it writes, and their namespaces and CRDs.
     func terminationWarning(in cluster: TargetCluster) async throws -> String? {
         var keys = zip(steps, nodes).filter { $1.isTerminating }.map(\.0.key)

@@ -12,7 +12,7 @@ package struct ClusterState {
     }
     /// The objects that this run has written. It never restores one twice, which could undo another client's deletion.
     package var written: Set<ObjectKey> = []
-    /// The revisions of those writes, which identify an object whose UID is encrypted.
+    /// The revisions of those writes and of earlier runs, which identify an object whose UID is encrypted.
     package var ownRevisions: Set<Int64> = []
     private(set) var activeContainers: Set<ObjectKey> = []
     private(set) var addressHolders: [String: ObjectKey] = [:]
@@ -35,6 +35,7 @@ package struct ClusterState {
 
     package func keysToRead(for plan: UndeletePlan) -> Set<ObjectKey> {
         Set(plan.items.flatMap { [$0.key] + $0.key.containers }).union(plan.items.compactMap(Self.volume))
+            .union(plan.items.compactMap { $0.host ?? Self.protectingClaim(ofVolume: $0)?.key })
             .union(plan.outsideOwners.flatMap { possibleKeys(of: $0.owner, from: $0.dependent) })
     }
 
@@ -80,8 +81,31 @@ package struct ClusterState {
         return ObjectKey(resource: "persistentvolumes", name: name)
     }
 
+    /// The claim without which Kubernetes deletes a volume's storage.
+    private static func protectingClaim(ofVolume item: UndeletePlan.Item) -> (key: ObjectKey, uid: String)? {
+        guard item.key.qualifiedResource == "persistentvolumes",
+            let spec = KubernetesObject(item.target.value)?.tree.member("spec"),
+            ["Delete", "Recycle"].contains(spec.member("persistentVolumeReclaimPolicy")?.scalarText)
+        else { return nil }
+        func field(_ name: String) -> String { spec.member("claimRef", name)?.scalarText ?? "" }
+        let key = ObjectKey(resource: "persistentvolumeclaims", namespace: field("namespace"), name: field("name"))
+        return field("uid").isEmpty ? nil : (key, field("uid"))
+    }
+
+    func missingClaim(ofVolume item: UndeletePlan.Item) -> ObjectKey? {
+        guard let (key, uid) = Self.protectingClaim(ofVolume: item) else { return nil }
+        let claim = states[key].flatMap { ObjectMetadata($0.value) }
+        return claim?.uid == uid && claim?.deletionTimestamp == nil ? nil : key
+    }
+
     /// Describes what writing the object back does not make right. The text is not escaped.
     package func caveat(for item: UndeletePlan.Item) -> String? {
+        let edits = item.losesEdits ? "it loses the changes made after the deletion began, which `kube history` shows" : nil
+        let notes = [storageCaveat(for: item), edits].compactMap { $0 }
+        return notes.isEmpty ? nil : notes.joined(separator: "; ")
+    }
+
+    private func storageCaveat(for item: UndeletePlan.Item) -> String? {
         func deletesStorage(_ volume: KubernetesObject?) -> Bool {
             volume?.tree.member("spec", "persistentVolumeReclaimPolicy")?.scalarText == "Delete"
         }

@@ -10,7 +10,7 @@ package struct Removal: Sendable {
     package fileprivate(set) var removedAt: UInt64?
     /// The log index at which the same object was back.
     package fileprivate(set) var returnedAt: UInt64?
-    /// Whether the object, or another one with its name, was deleted again later.
+    /// Whether the object, or another one with its name, was deleted again later, for another reason.
     package fileprivate(set) var isRepeated = false
 }
 
@@ -39,7 +39,25 @@ package struct Deletion: Sendable {
         }.map(\.key)
     }
 
-    fileprivate func mayBeRunning(at time: Int64) -> Bool {
+    /// Returns those of the `suspects` that probably belong to the deletion: what changed in a terminating namespace or CRD, and
+    /// what went next to a custom resource. Operators own Secrets, which Kubernetes' own controllers do not.
+    package func likelyMembers(among encrypted: [(key: ObjectKey, last: KeyChange)]) -> [ObjectKey] {
+        let operated = Set(keys.filter { !$0.group.isEmpty }.map(\.namespace))
+        return suspects(
+            among: encrypted.filter { key, last in
+                // A backup gives all changes one index, which is no evidence.
+                last.index > root.change.index && last.index < root.returnedAt ?? .max
+                    && (key.containers.contains(where: keys.contains) || last.after == nil && operated.contains(key.namespace))
+            })
+    }
+
+    /// Whether the deletion may have taken more objects after a history that ends at `time`.
+    package func mayContinue(after time: Int64) -> Bool {
+        if root.node.key.isNamespace, root.removedAt != nil { return false }
+        return mayBeRunning(at: time) || removals.contains { $0.removedAt == nil && $0.returnedAt == nil }
+    }
+
+    package func mayBeRunning(at time: Int64) -> Bool {
         Int128(time) - Int128(removals[removals.count - 1].change.time) <= Self.maxPauseNanoseconds
     }
 
@@ -71,7 +89,6 @@ package struct DeletionLog {
         let isGone = new == nil || Set([old?.metadata?.uid, new?.metadata?.uid].compactMap { $0 }).count > 1
         let previous = positions[key]?.last
         if let old, !old.isTerminating, isGone || new?.isTerminating == true {
-            if let previous { removals[previous].isRepeated = true }
             positions[key, default: []].append(removals.count)
             removals.append(Removal(node: old, change: change.withoutValues, removedAt: isGone ? change.index : nil))
         } else if isGone, let previous {
@@ -99,6 +116,7 @@ package struct DeletionLog {
             for position in positions { ordered.append(tied[position]) }
         }
         var (deletions, deletionOf, index) = ([Deletion](), [Int](), ObjectIndex())
+        var unrepeated: [ObjectKey: [(deletion: Int, removal: Int)]] = [:]
         for removal in ordered {
             let (node, change) = (removal.node, removal.change)
             func cause(_ parent: Int, isContainer: Bool) -> Int? {
@@ -116,6 +134,18 @@ package struct DeletionLog {
             if owners.count == node.owners.count { causes.append(owners.max()) }
             let number = causes.compactMap { $0 }.min() ?? deletions.count
             if number == deletions.count { deletions.append(Deletion(removals: [], keys: [])) }
+            // An operator may recreate a dependent of a terminating owner, which the garbage collector then takes too.
+            let ownerDeletions = Set(
+                node.owners.map { owner -> Int? in
+                    guard let parent = index.position(of: owner, from: node.key) else { return nil }
+                    return change.index < ordered[parent].returnedAt ?? .max ? deletionOf[parent] : nil
+                })
+            let namesakes = unrepeated[node.key, default: []]
+            for earlier in namesakes where ownerDeletions != [earlier.deletion] {
+                deletions[earlier.deletion].removals[earlier.removal].isRepeated = true
+            }
+            unrepeated[node.key] =
+                namesakes.filter { ownerDeletions == [$0.deletion] } + [(number, deletions[number].removals.count)]
             deletions[number].removals.append(removal)
             deletions[number].keys.insert(node.key)
             index.add(node, at: deletionOf.count)

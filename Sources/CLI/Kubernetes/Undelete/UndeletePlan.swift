@@ -1,3 +1,4 @@
+import GoCompat
 import History
 
 /// Decides for each object of a deletion whether it is written back.
@@ -22,6 +23,12 @@ package struct UndeletePlan {
         case needsOwner(String)
         /// Another Service has its cluster IP or node port.
         case addressTaken(String, by: ObjectKey)
+        /// The Pod is terminating, which a kubelet never cancels.
+        case stopping
+        /// Kubernetes deletes a Pod whose node is gone.
+        case needsNode(ObjectKey)
+        /// Without this claim, Kubernetes would delete the volume and its storage.
+        case needsClaim(ObjectKey)
 
         package var isWrite: Bool { self == .restore || self == .rescue || self == .adopt }
     }
@@ -34,6 +41,10 @@ package struct UndeletePlan {
         package fileprivate(set) var verdict: Verdict
         fileprivate let isOrphan: Bool
         fileprivate let isRepeated: Bool
+        /// The node of a scheduled Pod.
+        let host: ObjectKey?
+        /// Whether the object was edited between the start of the deletion and its own removal.
+        let losesEdits: Bool
 
         package var key: ObjectKey { node.key }
 
@@ -70,9 +81,16 @@ package struct UndeletePlan {
         func item(_ key: ObjectKey, _ target: KeyState, _ change: KeyChange, isOrphan: Bool = false, isRepeated: Bool = false)
             -> Item
         {
-            Item(
+            let host =
+                key.qualifiedResource == "pods"
+                ? KubernetesObject(target.value)?.tree.member("spec", "nodeName")?.scalarText : nil
+            // In the first minute of a deletion, most changes are those of a status, which these two kinds do not have.
+            let isLate = Int128(change.time) - Int128(deletion.root.change.time) > 60_000_000_000
+            let isEdit = isLate || ["secrets", "configmaps"].contains(key.qualifiedResource)
+            return Item(
                 node: ObjectNode(key, value: target.value), target: target, change: change, verdict: .restore, isOrphan: isOrphan,
-                isRepeated: isRepeated)
+                isRepeated: isRepeated, host: host.flatMap { $0.isEmpty ? nil : ObjectKey(resource: "nodes", name: $0) },
+                losesEdits: isEdit && change.before?.modified != target.modified)
         }
         let removed = deletion.removals.compactMap { removal in
             before[removal.node.key].map { item(removal.node.key, $0, removal.change, isRepeated: removal.isRepeated) }
@@ -99,23 +117,43 @@ package struct UndeletePlan {
             switch item.verdict {
             case .present, .regenerated, .staysOrphaned: false
             case .needsOwner: item.key == items[0].key
-            case .restore, .rescue, .adopt, .replaced, .deletedAgain, .needsContainer, .addressTaken: true
+            case .restore, .rescue, .adopt, .replaced, .deletedAgain, .needsContainer, .addressTaken, .stopping, .needsNode,
+                .needsClaim:
+                true
             }
         }
     }
 
     /// Sets the verdicts.
     package mutating func compare(with cluster: ClusterState) {
-        for position in items.indices { items[position].verdict = ownVerdict(items[position], cluster) }
+        for position in items.indices {
+            let verdict = ownVerdict(items[position], cluster)
+            items[position].verdict = isLeftToController(items[position], verdict) ? .regenerated : verdict
+        }
         for position in order.positions where items[position].verdict.isWrite {
             if let verdict = obstacle(items[position], cluster) { items[position].verdict = verdict }
+        }
+    }
+
+    /// Pods come and go under their controller, so one that cannot return is no loss, unless the user asked for that Pod.
+    private func isLeftToController(_ item: Item, _ verdict: Verdict) -> Bool {
+        let controllers = ["ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController"]
+        guard item.key.qualifiedResource == "pods", item.key != items[0].key, !item.isOrphan,
+            item.node.owners.contains(where: { controllers.contains($0.kind) })
+        else { return false }
+        switch verdict {
+        case .replaced, .deletedAgain, .stopping, .needsNode: return true
+        // It was stopping at the last comparison.
+        case .restore: return item.verdict == .regenerated
+        default: return false
         }
     }
 
     private func ownVerdict(_ item: Item, _ cluster: ClusterState) -> Verdict {
         let isDeletedAgain = cluster.written.contains(item.key) || item.isRepeated && !restoresRepeated
         guard let state = cluster.states[item.key] else {
-            if item.isOrphan { return .staysOrphaned }
+            if item.isOrphan { return isDeletedAgain ? .deletedAgain : .staysOrphaned }
+            if let host = item.host, index[host] == nil, cluster.states[host] == nil { return .needsNode(host) }
             guard isDeletedAgain else { return .restore }
             // A controller that notices a Service before its slice makes a second one, and then deletes either. Likewise
             // kube-apiserver deletes an IPAddress that it notices before its Service, and creates it again.
@@ -125,6 +163,7 @@ package struct UndeletePlan {
         if state.value == item.target.value { return .present }
         let current = ObjectNode(item.key, value: state.value)
         if item.isOrphan {
+            if isDeletedAgain, current.isTerminating { return .deletedAgain }
             if item.node.owners.allSatisfy(current.owners.contains) { return .present }
             return state.value == item.change.after?.value && !isDeletedAgain ? .adopt : .staysOrphaned
         }
@@ -137,7 +176,8 @@ package struct UndeletePlan {
             return isRootCA || current.service != nil && current.service == item.node.service ? .regenerated : .replaced
         }
         if item.defersOwners, current.metadata?.owners.isEmpty == true, !current.isTerminating { return .adopt }
-        return !current.isTerminating ? .present : isDeletedAgain ? .deletedAgain : .rescue
+        guard current.isTerminating else { return .present }
+        return isDeletedAgain ? .deletedAgain : item.host == nil ? .rescue : .stopping
     }
 
     private func obstacle(_ item: Item, _ cluster: ClusterState) -> Verdict? {
@@ -155,6 +195,7 @@ package struct UndeletePlan {
             return .needsOwner("\(owner.kind) \(owner.name)")
         }
         if let service = item.node.service, index[service].map(isBack) == false { return .needsOwner("Service \(service.name)") }
+        if let claim = cluster.missingClaim(ofVolume: item) { return .needsClaim(claim) }
         guard item.verdict == .restore, item.key.qualifiedResource == "services" else { return nil }
         for address in ClusterState.addresses(ofService: item.target.value) {
             if let holder = cluster.addressHolders[address], holder != item.key { return .addressTaken(address, by: holder) }
