@@ -190,9 +190,9 @@ let targets: [Target] = [
     module(
         "CLI/Recorder",
         [
-            "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC", "Members",
-            "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer", "StorageFiles", "TLS",
-            deque, protobuf,
+            "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC",
+            "Members", "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer",
+            "StorageFiles", "TLS", deque, protobuf,
         ] + nio),
     .target(
         name: "Utl",

@@ -62,7 +62,8 @@ private enum Boundaries {
                 "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
             ],
             "Recorder": [
-                "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC", "Members",
+                "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore",
+                "MVCC", "Members",
                 "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer", "StorageFiles",
                 "TLS",
             ],

@@ -28,6 +28,7 @@ package final class ClusterRecorder {
     private let directory: RecordingDirectory
     private var store: RecordingStore?
     private var needsListing = false
+    private var mismatches = Mismatches()
     private var hasFollowed = false
     private var compactedAt = WallClock.monotonic
     /// The pause after a failure on a reachable member, where each attempt may read all keys.
@@ -66,7 +67,7 @@ package final class ClusterRecorder {
                 defer { delay = backoff }
                 let store = try synchronize(with: source, head)
                 report("recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
-                (hasFollowed, reportedFailures) = (true, [])
+                (hasFollowed, reportedFailures, mismatches) = (true, [], Mismatches())
                 do { try follow(source, into: store) } catch RecorderError.unrecordable(let reason) {
                     report("\(reason); listing the keys again")
                     try store.writeLog()
@@ -88,6 +89,8 @@ package final class ClusterRecorder {
             // Without its archiver, a paused recorder gives up none of its history.
             try store.take()?.close()
             text = "\(error)"
+        // From `DirectoryBuilder`, which keeps only the text. The store is closed by then.
+        case RecoveryError.inaccessible(let reason) where reason.hasPrefix(StorageError.diskFull("").description): text = reason
         case is StorageError, is RecoveryError: throw error
         case is TLSError where !hasFollowed: throw RecoveryError.rejected("\(error); check --cacert, --cert and --key")
         // INVALID_ARGUMENT and PERMISSION_DENIED. Later on, an operator may be in the middle of changing the user.
@@ -107,6 +110,7 @@ package final class ClusterRecorder {
     private func openStore() throws -> RecordingStore {
         let opened = try RecordingStore(directory.files, settings.history, report: report)
         store = opened
+        status.noteOpened(age: WallClock.systemTime - opened.committedTime)
         pause(for: 30 * Self.second) { opened.awaitsBase }
         try commit(opened)
         return opened
@@ -121,41 +125,64 @@ package final class ClusterRecorder {
 
     /// Returns a store whose keys are those of the cluster at the store's revision.
     private func synchronize(with source: EtcdSource, _ head: EtcdSource.Head) throws -> RecordingStore {
-        var comparison: ListingComparison?
-        func compare(_ state: KeyValue) throws {
-            if isStopping() { throw CancellationError() }
-            try comparison?.add(state)
-        }
+        var (mayContinue, wasEqual) = (false, false)
         if let store, store.timeline.cluster.value == head.cluster, store.revision <= head.revision {
-            comparison = try ListingComparison(store)
+            var comparison = try ListingComparison(store)
             // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's deletions.
-            let isRetained = try source.list(at: store.revision, compare)
-            let isEqual = comparison?.isEqual == true
-            if isRetained, isEqual, !needsListing { return store }
-            comparison = isRetained && !isEqual ? nil : try ListingComparison(store)
+            let isRetained = try source.list(at: store.revision) {
+                if isStopping() { throw CancellationError() }
+                try comparison.add($0)
+            }
+            wasEqual = isRetained && comparison.isEqual
+            if wasEqual, !needsListing { return store }
+            mayContinue = isRetained ? wasEqual : !comparison.isContradicted && !mismatches.contains(source.url.hostHeader)
         }
-        let listing = try Listing(of: source, in: directory.files.path, inspect: compare)
-        let isContinued = comparison.take()?.mayBeSuccessor == true
-        let old = store.map { (timeline: $0.timeline, index: $0.index, revision: $0.revision) }
+        if store != nil, !mayContinue { try confirmMismatch(of: source) }
+        try replaceState(from: source, mayContinue: mayContinue, wasEqual: wasEqual)
+        (needsListing, mismatches) = (false, Mismatches())
+        return try openStore()
+    }
+
+    /// Throws while another attempt may still find the recorded cluster.
+    private func confirmMismatch(of source: EtcdSource) throws {
+        if mismatches.add(source.url.hostHeader, of: settings.endpoints.map(\.hostHeader), at: WallClock.monotonic) { return }
+        backoff = min(backoff, 2 * Self.second)
+        throw RecorderError.interrupted("its cluster does not match the recording")
+    }
+
+    /// Closes the store, and replaces its state with a new listing.
+    ///
+    /// - Parameter wasEqual: Whether the cluster has just shown the recorded keys at the recorded revision.
+    private func replaceState(from source: EtcdSource, mayContinue: Bool, wasEqual: Bool) throws {
+        var comparison = mayContinue ? try store.map(ListingComparison.init) : nil
+        // It would remove history to make room for the listing's temporary files.
+        store?.stopArchiver()
+        let listed = Result {
+            try Listing(of: source, in: directory.files.path, isStopping: isStopping) { try comparison?.add($0) }
+        }
+        let isContinued = comparison.take().map { wasEqual ? !$0.isContradicted : $0.mayBeSuccessor } == true
+        let old = store.map { (timeline: $0.timeline, index: $0.index, revision: $0.revision, archiver: $0.archiverStatus) }
         try store.take()?.close()
-        if let old, isContinued, listing.head.revision > old.revision {
+        let listing = try listed.get()
+        guard let old else { return try directory.startTimeline(with: listing, ending: nil) }
+        // Each report precedes its change, so that a kill cannot hide one.
+        if isContinued, listing.head.revision > old.revision {
             if let path = try directory.preserveState(at: old.index, of: old.timeline) {
                 report("the history cannot restore revision \(old.revision), so its keys are saved in \(path)")
             }
+            report("gap: the changes of revisions \(old.revision + 1) to \(listing.head.revision) are missing from the history")
             try directory.continueTimeline(old.timeline, with: listing)
             status.noteGap()
-            report("gap: the changes of revisions \(old.revision + 1) to \(listing.head.revision) are missing from the history")
         } else {
-            try directory.startTimeline(with: listing, ending: old?.timeline)
-            if let old {
-                status.noteNewTimeline()
-                report(
-                    "new timeline: the cluster was restored, or is another one. The recording up to revision \(old.revision) "
-                        + "stays in \(directory.path(ofEnded: old.timeline)) until you remove it")
-            }
+            if mayContinue { try confirmMismatch(of: source) }
+            let isArchived = old.archiver.destinations.allSatisfy { $0.lag == 0 && $0.isRestorable }
+            report(
+                "new timeline: the cluster was restored, or is another one. The recording up to revision \(old.revision) "
+                    + "stays in \(directory.path(ofEnded: old.timeline))"
+                    + (isArchived ? " until you remove it" : "; keep it, because the archive lacks part of it"))
+            try directory.startTimeline(with: listing, ending: old.timeline)
+            status.noteNewTimeline()
         }
-        needsListing = false
-        return try openStore()
     }
 
     // MARK: Watching

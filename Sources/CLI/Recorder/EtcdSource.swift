@@ -1,3 +1,4 @@
+import APICommon
 import EtcdProto
 import FoundationEssentials
 import GRPCTransport
@@ -25,12 +26,14 @@ final class EtcdSource: Sendable {
     private static let maxMessageBytes = 32 << 20
     /// Decoded events take several times as much memory.
     private static let maxWholeBytes = Failpoint.limit("ETCLITE_RECORDER_WHOLE_BYTES", otherwise: 8 << 20)
+    /// More than the smallest real events that fit into `maxWholeBytes`.
+    private static let maxEvents = 1 << 20
     private static let pageBytes = 2 << 20
     private static let maxPageKeys: Int64 = 2048
     /// Stands for the TTL of a lease that had ended before the recorder could ask for it.
     private static let endedLeaseSeconds: Int64 = 60
 
-    private let url: HTTPURL
+    let url: HTTPURL
     private let user: (name: String, password: String)?
     private let grpc: GRPCClient
     private let token = Mutex<String?>(nil)
@@ -83,11 +86,18 @@ final class EtcdSource: Sendable {
         }
     }
 
-    func grantedSeconds(ofLease id: Int64) throws -> Int64 {
+    func grantedSeconds(ofLease id: Int64) throws -> Int64 { try wait { try await self.readGrantedSeconds(id) } }
+
+    /// Asks for all of them at once.
+    func grantedSeconds(ofLeases ids: [Int64]) throws -> [Int64] {
+        let calls = ids.map { id in grpc.http.eventLoop.makeFutureWithTask { try await self.readGrantedSeconds(id) } }
+        return try calls.map { try $0.wait() }
+    }
+
+    private func readGrantedSeconds(_ id: Int64) async throws -> Int64 {
         let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }
-        let response: Etcdserverpb_LeaseTimeToLiveResponse = try wait {
-            try await self.callRenewingToken("Lease/LeaseTimeToLive", request, seconds: 10)
-        }
+        let response: Etcdserverpb_LeaseTimeToLiveResponse =
+            try await callRenewingToken("Lease/LeaseTimeToLive", request, seconds: 10)
         // The upper bound is etcd's.
         return (1...9_000_000_000).contains(response.grantedTtl) ? response.grantedTtl : Self.endedLeaseSeconds
     }
@@ -179,9 +189,18 @@ final class EtcdSource: Sendable {
             url.with(target: "/etcdserverpb." + method), metadata: metadata, messages: [request.serializedBytes()],
             halfCloses: seconds != nil, deadlines: HTTPClientDeadlines(connect: .seconds(5), total: seconds.map { .seconds($0) })
         ) {
+            try Self.requireFields(in: $0, atMost: seconds == nil ? Self.maxEvents : 2 * Int(Self.maxPageKeys))
             try await consume($0)
             return true
         }
+    }
+
+    /// An empty key or event takes two bytes on the wire, and about a hundred once it is decoded.
+    private static func requireFields(in message: [UInt8], atMost limit: Int) throws {
+        guard message.count > 2 * limit else { return }
+        var reader = ProtobufReader(ByteBuffer(bytes: message))
+        for _ in 0...limit where try reader.next() == nil { return }
+        throw GRPCClient.Failure.invalidResponse
     }
 }
 

@@ -8,6 +8,9 @@ import StorageFiles
 
 /// All keys of the cluster at one revision, in a work directory that ends with this value.
 struct Listing {
+    private static let spaceCheckBytes = 4 << 20
+    private static let concurrentLookups = 16
+
     let builder: DirectoryBuilder
     let head: EtcdSource.Head
     private let time = WallClock.systemTime
@@ -15,20 +18,33 @@ struct Listing {
     private var leases: [(id: Int64, seconds: Int64)] = []
 
     /// - Parameter inspect: Receives the keys in byte order.
-    init(of source: EtcdSource, in directory: String, inspect: (KeyValue) throws -> Void) throws {
+    init(of source: EtcdSource, in directory: String, isStopping: () -> Bool, inspect: (KeyValue) throws -> Void) throws {
         builder = try DirectoryBuilder(ignoringContentsOf: directory)
         head = try source.head()
         let sorter = try RevisionSorter(builder.scratch + "/listing.db")
         self.sorter = sorter
-        var ids = Set<Int64>()
+        var (ids, bytes, checkedBytes) = (Set<Int64>(), 0, 0)
         let isComplete = try source.list(at: head.revision) { state in
+            if isStopping() { throw CancellationError() }
+            bytes += state.bytes
+            if bytes - checkedBytes >= Self.spaceCheckBytes {
+                try RecordingStore.requireSpace(at: directory, forListing: bytes)
+                checkedBytes = bytes
+            }
             try inspect(state)
             try sorter.add(state)
             if state.lease != 0 { ids.insert(state.lease) }
             Failpoint.hit("record.listed-key")
         }
         guard isComplete else { throw RecorderError.interrupted("revision \(head.revision) was compacted during its listing") }
-        leases = try ids.sorted().map { ($0, try source.grantedSeconds(ofLease: $0)) }
+        let sorted = ids.sorted()
+        for start in stride(from: 0, to: sorted.count, by: Self.concurrentLookups) {
+            if isStopping() { throw CancellationError() }
+            let batch = Array(sorted[start...].prefix(Self.concurrentLookups))
+            // One lost response should not cost the whole listing.
+            let seconds = try (try? source.grantedSeconds(ofLeases: batch)) ?? source.grantedSeconds(ofLeases: batch)
+            leases += zip(batch, seconds).map { ($0, $1) }
+        }
     }
 
     /// Creates a verified state database at a log index after `index`. Call it once.

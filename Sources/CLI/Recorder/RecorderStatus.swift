@@ -15,6 +15,7 @@ package final class RecorderStatus: HTTPResponder, Sendable {
         var readings = Deque<(revision: Int64, time: Int64)>()
         /// The time of the last reading that it has reached.
         var currentAt = WallClock.monotonic
+        var isOpened = false
         var gaps: UInt64 = 0
         var timelines: UInt64 = 0
         var archiver = ArchiverStatus()
@@ -24,6 +25,11 @@ package final class RecorderStatus: HTTPResponder, Sendable {
     private let state = Mutex(State())
 
     var sourceRevision: Int64 { state.withLock { $0.sourceRevision } }
+
+    /// Until the first reading is reached, the lag is the age of the last recorded change.
+    func noteOpened(age: Int64) {
+        state.withLock { if !$0.isOpened { ($0.isOpened, $0.currentAt) = (true, WallClock.monotonic - max(age, 0)) } }
+    }
 
     func noteSource(revision: Int64) {
         state.withLock {

@@ -27,6 +27,9 @@ final class RecordingStore {
     private static let maxBufferedChanges = 16_384
     private static let maxBufferedBytes = 8 << 20
     private static let largeDeletionKeys = Failpoint.limit("ETCLITE_LARGE_DELETION_KEYS", otherwise: 10_000)
+    /// A smaller deletion is not worth a new listing and a backup, however small the history is.
+    private static let minPreservedBytes = 1 << 20
+    private static let rowOverheadBytes = 64
     /// With less, the history would get no space, whereas etcd can deliver the same changes later.
     private static let minFreeBytes = 64 << 20
 
@@ -44,6 +47,7 @@ final class RecordingStore {
     /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
     private var obsolete: Index = 0
     private var nextCompaction: Int64
+    private var isArchiverStopped = false
 
     init(_ directory: DataDirectory, _ history: HistorySettings, report: @escaping @Sendable (String) -> Void) throws {
         self.directory = directory
@@ -67,13 +71,15 @@ final class RecordingStore {
         archiver.start()
     }
 
-    static func requireSpace(at path: String) throws(StorageError) {
-        guard FileOperations.freeBytes(path) ?? .max < minFreeBytes else { return }
-        throw .diskFull("recording pauses until \(minFreeBytes >> 20) MiB are free in \(path)")
+    /// - Parameter bytes: The size of a listing so far, which is on the disk once and has yet to be copied.
+    static func requireSpace(at path: String, forListing bytes: Int = 0) throws(StorageError) {
+        guard FileOperations.freeBytes(path) ?? .max < minFreeBytes + bytes else { return }
+        throw .diskFull("recording pauses until \((minFreeBytes + 2 * bytes) >> 20) MiB or more are free in \(path)")
     }
 
     var revision: Int64 { machine.revisions.current }
     var committedRevision: Int64 { writer.state.revisions.current }
+    var committedTime: Int64 { writer.state.time }
     var index: Index { machine.applied.index }
     var timeline: Timeline { Timeline(cluster: log.identity.cluster, number: machine.timeline) }
     var archiverStatus: ArchiverStatus { archiver.status }
@@ -98,16 +104,32 @@ final class RecordingStore {
         for put in built.puts where put.lease != 0 && machine.seconds(ofLease: put.lease) == nil {
             try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
         }
+        machine.wantsPrevious = built.deletions > 0
         if case .mvcc(.success, let events, built.revision) = try apply(.operation(built.operation)),
             events.lazy.filter({ !$0.isDeletion }).map(\.state).elementsEqual(built.puts),
             machine.largeDeletions.reduce(Int64(events.count - built.puts.count), { $0 + $1.count }) == built.deletions
         {
+            guard try built.deletions == 0 || deletedBytes(events) <= max(archiver.writer.maxFlushBytes, Self.minPreservedBytes)
+            else {
+                // The history would skip it, and the next compaction would drop the only copy of the values.
+                pending.removeLast()
+                throw RecorderError.unrecordable("revision \(built.revision) deletes more than the history has space for")
+            }
             let isFull = machine.bufferedChanges >= Self.maxBufferedChanges || machine.bufferedBytes >= Self.maxBufferedBytes
             if isFull || machine.isHashStale { try commit() }
             return
         }
         pending.removeLast()
         throw RecorderError.unrecordable("revision \(built.revision) does not follow from the recorded keys")
+    }
+
+    /// Estimates the space that the history needs for the deletions of the last entry.
+    private func deletedBytes(_ events: [MVCCEvent]) throws -> Int {
+        var stored = StoredKeys(reader, withValues: true)
+        let small = events.lazy.filter(\.isDeletion).reduce(0) { $0 + ($1.previous?.bytes ?? 0) + Self.rowOverheadBytes }
+        return try machine.largeDeletions.reduce(small) {
+            try $0 + stored.bytes(in: $1.range) + Int($1.count) * Self.rowOverheadBytes
+        }
     }
 
     @discardableResult
@@ -156,9 +178,15 @@ final class RecordingStore {
         if !unused.isEmpty { try apply(.revoke(leases: unused, isExpiry: false)) }
     }
 
+    /// Only reads and `close` may follow.
+    func stopArchiver() {
+        if !isArchiverStopped { archiver.stop() }
+        isArchiverStopped = true
+    }
+
     /// Discards what is not committed.
     func close() throws {
-        archiver.stop()
+        stopArchiver()
         reader.close()
         try writer.close()
         try log.close()

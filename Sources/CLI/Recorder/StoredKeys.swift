@@ -22,6 +22,15 @@ struct StoredKeys {
         }
         return page.first
     }
+
+    /// The total size of the keys and values in a range.
+    mutating func bytes(in range: KeyRange) throws -> Int {
+        var (start, bytes) = (range.start, 0)
+        while let (key, state) = try first(from: start), range.contains(key) {
+            (start, bytes) = (key + [0], bytes + key.count + (state?.value.count ?? 0))
+        }
+        return bytes
+    }
 }
 
 /// Compares a listing of the cluster with the recorded keys. A cluster ID proves nothing: a restore with the same flags keeps it.
@@ -31,7 +40,7 @@ struct ListingComparison {
     private let storedCount: Int64
     /// The listed keys that existed at the recorded revision.
     private var survivors: Int64 = 0
-    private var isContradicted = false
+    private(set) var isContradicted = false
 
     init(_ store: RecordingStore) throws {
         (stored, revision, storedCount) = (try store.keys(withValues: true), store.revision, try store.keyCount())

@@ -219,15 +219,49 @@ final class RecorderTests {
             if kind == "compacted" { try compact() }
             try record(environment: ["ETCLITE_FAILPOINT": "record.set-aside"])
             #expect(recorder?.wait(seconds: 30) == .signal(SIGKILL), "\(log)")
+            #expect(log.contains("new timeline"))
             try record()
         } else {
             try awaitLog("new timeline")
-            #expect(metric("timelines_total") == 1)
+            #expect(eventually { metric("timelines_total") == 1 })
         }
         try catchUp()
         #expect(try recordedKeys() == etcdKeys())
         let old = try #require(Files.names(directory).first { $0.hasPrefix("timeline-") })
         #expect(try recordedKeys(at: 2, in: directory + "/" + old) == before)
+    }
+
+    @Test("One endpoint of another cluster does not end the timeline, and a restart does not reset the lag")
+    func wrongEndpointKeepsTimeline() throws {
+        let stray = try ManualMember("stray", in: testDir)
+        try stray.spawn(bootstrapFlags: ["--initial-cluster", "stray=\(stray.peerURL)"] + Self.quickElection, program: "etcd")
+        try startEtcd()
+        try write(put("a"))
+        try record()
+        try catchUp()
+        etcd.kill()
+        try #require(eventually { metric("lag_seconds") ?? 0 >= 3 })
+        try record(endpoints: "\(stray.clientURL),\(etcd.clientURL)")
+        try awaitLog("does not match")
+        #expect(metric("lag_seconds") ?? 0 >= 3)
+        try startEtcd()
+        try write(put("b"))
+        try catchUp()
+        #expect(metric("timelines_total") == 0, "\(log)")
+    }
+
+    @Test("A deletion that is too large for the history leaves a backup of its keys", arguments: ["10", "10000"])
+    func oversizedDeletionLeavesBackup(largeDeletionKeys: String) throws {
+        try startEtcd()
+        let value = String(repeating: "x", count: 4000)
+        for batch in 0..<3 { try call("kv/txn", ["success": (0..<100).map { put("k\(batch)-\($0)", value) }]) }
+        try record(["--history-max-bytes", "1000000"], environment: ["ETCLITE_LARGE_DELETION_KEYS": largeDeletionKeys])
+        try catchUp()
+        try write(delete("k", upTo: "l"))
+        try catchUp()
+        #expect(metric("gaps_total") == 1 && metric("timelines_total") == 0, "\(log)")
+        let saved = try #require(Files.names(directory).first { $0.hasPrefix("before-gap") })
+        #expect(try tool("get", directory + "/" + saved, "--v3", "k2-99") == value + "\n")
     }
 
     @Test("The offline commands read a running recording and its archive, also after its own compaction")
@@ -333,14 +367,17 @@ final class RecorderTests {
         try control("role add all", "role grant-permission all read  --prefix", "user grant-role reader all")
         try record(tls + ["--user", "reader"], endpoints: member.url, environment: ["ETCDCTL_PASSWORD": "secret"])
         try catchUp(to: 1)
+        // The watch must be open before its token is revoked.
+        try control("put a a")
+        try catchUp(to: 2)
         recorder?.send(SIGSTOP)
         try control("auth disable", "auth enable", "put a b")
         recorder?.send(SIGCONT)
-        try catchUp(to: 2)
+        try catchUp(to: 3)
         let rejection = #"Unauthenticated",grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1"#
         #expect(try eventually { try member.curl("/metrics").text.contains(rejection) })
         try control("put a c")
-        try catchUp(to: 3)
+        try catchUp(to: 4)
         #expect(!log.contains("trying again"), "\(log)")
     }
 }
