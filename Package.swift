@@ -183,10 +183,15 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-            "Manual", "MVCC", "History", "HistoryStore", "InspectProto", "Kubernetes", "Presentation", "StorageFiles", protobuf,
-            subprocess,
+            "Manual", "History", "Presentation", protobuf, subprocess,
         ]
             + nio),
+    module(
+        "CLI/InspectCtl",
+        [
+            "GoCompat", "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto",
+            "Kubernetes", "MVCC", "Presentation", "Recovery", "StorageFiles", protobuf,
+        ]),
     module(
         "CLI/Recorder",
         [
@@ -204,7 +209,7 @@ let targets: [Target] = [
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
         swiftSettings: settings),
-    program("etclite", ["Server", "Ctl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
+    program("etclite", ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // One test target for each module or group of modules; EndToEndTests runs the built programs.
     .target(name: "TestSupport", dependencies: ["Raft", "MVCC"], path: "Tests/TestSupport", swiftSettings: settings),
@@ -284,7 +289,8 @@ let targets: [Target] = [
     tests(
         "CtlTests",
         [
-            "GoCompat", "TestCertificates", "Ctl", "Discovery", "EtcdProto", "GRPCTransport", "History", "HTTPTransport", "TLS",
+            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Discovery", "EtcdProto", "GRPCTransport", "History",
+            "HTTPTransport", "TLS",
             protobuf,
         ] + nio + [nioHTTP]),
     tests(

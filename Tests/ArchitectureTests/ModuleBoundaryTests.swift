@@ -77,11 +77,16 @@ private enum Boundaries {
                 "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Codec",
             ],
             "Ctl": [
-                "History", "Presentation", "MVCC", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto",
-                "V2Store", "Manual", "InspectProto", "GRPCTransport", "HistoryStore", "Kubernetes", "StorageFiles",
+                "History", "Presentation", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
+                "Manual", "GRPCTransport",
+            ],
+            "InspectCtl": [
+                "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto", "Kubernetes",
+                "MVCC", "Presentation", "Recovery", "StorageFiles",
             ],
             "Manual": [], "Kubernetes": ["History"], "Presentation": ["History", "Kubernetes", "MVCC"],
-            "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [], "etclite": ["Server", "Ctl", "Utl", "ProcessStart"],
+            "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [],
+            "etclite": ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"],
         ]
     ) { first, _ in first }
 
@@ -91,7 +96,7 @@ private enum Boundaries {
     /// Modules that may also import `GoCompat`.
     static let goCompatUsers: Set<String> = [
         "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl", "Presentation",
-        "InspectProto", "APICommon", "V2API", "V3API", "Kubernetes",
+        "InspectProto", "APICommon", "V2API", "V3API", "Kubernetes", "InspectCtl",
     ]
 
     /// Modules that may also import `Background`, and so start threads.
@@ -123,6 +128,7 @@ private enum Boundaries {
         "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
         "ProcessStart": system, "InspectProto": ["FoundationEssentials"],
         "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
+        "InspectCtl": system.union(["FoundationEssentials", "SwiftProtobuf"]),
         "etclite": system.union(["FoundationEssentials"]),
     ]
 }

@@ -1,3 +1,4 @@
+import InspectCtl
 import Testing
 
 @testable import Ctl
@@ -5,7 +6,7 @@ import Testing
 @Suite("The choice of API")
 struct APIChoiceTests {
     private func choice(_ line: String, _ environment: [String: String] = [:]) throws -> APIChoice {
-        try APIChoice(line.split(separator: " ").map(String.init), environment: environment)
+        try APIChoice(line.split(separator: " ").map(String.init), extra: InspectCommands.commands, environment: environment)
     }
 
     @Test(arguments: [

@@ -1,5 +1,6 @@
 import Discovery
 import HTTPTransport
+import InspectCtl
 import NIOPosix
 import Synchronization
 
@@ -34,6 +35,7 @@ func etcdctl(
             }
         })
     let context = ControlContext(
+        extraCommands: InspectCommands.commands,
         environment: environment.merging(["ETCDCTL_API": "2"]) { one, _ in one }, console: console,
         http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()), exitOnInterrupt: {},
         findTargets: { domain, _ in try findTargets(domain) })

@@ -2,6 +2,7 @@ import History
 import Testing
 
 @testable import Ctl
+@testable import InspectCtl
 
 @Suite("The client of history, diff, du and top")
 struct InspectCommandTests {

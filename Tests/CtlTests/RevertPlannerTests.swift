@@ -1,7 +1,7 @@
 import History
 import Testing
 
-@testable import Ctl
+@testable import InspectCtl
 
 @Suite("Planning a revert")
 struct RevertPlannerTests {

@@ -1,6 +1,7 @@
 import Ctl
 import FoundationEssentials
 import Glibc
+import InspectCtl
 import ProcessStart
 import Server
 import Utl
@@ -19,7 +20,8 @@ enum Main {
         let environment = ProcessInfo.processInfo.environment
         switch InvokedProgram(firstArgument: arguments[0], searchPath: environment["PATH"] ?? "") {
         case .server: EtcliteServer.run(arguments: Array(arguments.dropFirst()), environment: environment)
-        case .client: exit(await runControlClient(arguments: arguments, environment: environment))
+        case .client:
+            exit(await runControlClient(arguments: arguments, environment: environment, extraCommands: InspectCommands.commands))
         case .recoveryTool where !Etcdutl.hasCommand(in: Array(arguments.dropFirst())):
             exit(await runRecoveryTool(arguments: Array(arguments.dropFirst())))
         case .recoveryTool, .etcdutl:

@@ -10,9 +10,9 @@ enum APIChoice: Equatable {
     case v3(isExplicit: Bool)
 
     /// - Parameter words: The arguments, without the program name.
-    init(_ words: [String], environment: [String: String]) throws(CommandError) {
-        let name = V3.Runner.operands(of: words).map(\.word).first { $0 != "help" }
-        if InspectCommands.commands.contains(where: { $0.name == name }) {
+    init(_ words: [String], extra: [Command], environment: [String: String]) throws(CommandError) {
+        let name = V3.Runner.operands(of: words, extra: extra).map(\.word).first { $0 != "help" }
+        if extra.contains(where: { $0.name == name }) {
             self = .v3(isExplicit: false)
             return
         }

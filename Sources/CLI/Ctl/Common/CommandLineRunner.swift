@@ -21,13 +21,17 @@ struct CommandLineRunner: Sendable {
                 try await V3.Runner(context: context, help: help, commands: Etcdutl.commands).run(words)
                 return 0
             }
-            switch try APIChoice(words, environment: context.environment) {
+            let extra = context.extraCommands
+            let v3Commands = V3.CommandTable.commands + extra
+            switch try APIChoice(words, extra: extra, environment: context.environment) {
             case .v2: try await dispatch(words, help: HelpText(program: program))
-            case .v3(isExplicit: true): try await V3.Runner(context: context, help: V3.HelpPages(program: program)).run(words)
+            case .v3(isExplicit: true):
+                try await V3.Runner(context: context, help: V3.HelpPages(program: program), commands: v3Commands).run(words)
             case .v3(isExplicit: false):
                 (context.isAPIExplicit, context.environment) = (false, V2Spelling.translated(context.environment))
                 let help = V3.HelpPages(program: program, footer: Self.v2Note)
-                try await V3.Runner(context: context, help: help).run(V2Spelling.translated(words))
+                try await V3.Runner(context: context, help: help, commands: v3Commands).run(
+                    V2Spelling.translated(words, extra: extra))
             }
             return 0
         } catch let failure as CommandError {
@@ -44,7 +48,7 @@ struct CommandLineRunner: Sendable {
 
     private func dispatch(_ words: [String], help: HelpText) async throws {
         let globalFlags = GlobalOptions.flags + Self.programFlags
-        let page = help.application(commands: commands + InspectCommands.commands, flags: globalFlags)
+        let page = help.application(commands: commands + context.extraCommands, flags: globalFlags)
         let global: ParsedFlags
         do throws(FlagError) {
             global = try FlagParser(flags: globalFlags).parse(words)

@@ -4,6 +4,8 @@ import TLS
 
 /// The environment of a command. Tests substitute their own.
 struct ControlContext: Sendable {
+    /// The commands that etcdctl lacks. They are parsed like those of API 3, whatever `ETCDCTL_API` says.
+    let extraCommands: [Command]
     var environment: [String: String]
     /// False if API 3 was chosen without `ETCDCTL_API`.
     var isAPIExplicit = true

@@ -1,8 +1,8 @@
 import GoCompat
 
 /// A client command: its help text, flags and action.
-struct Command: Sendable {
-    enum Action: Sendable {
+package struct Command: Sendable {
+    package enum Action: Sendable {
         case v2(@Sendable (Invocation) async throws -> Void)
         case v3(@Sendable (V3.Invocation) async throws -> Void)
         case group([Command])
@@ -13,14 +13,22 @@ struct Command: Sendable {
     let name: String
     let usage: String
     /// The arguments as shown in the help. A single space means that there are none, as in etcdctl.
-    var argumentsUsage = ""
+    var argumentsUsage: String
     var description: String?
-    var flags: [Flag] = []
+    var flags: [Flag]
     /// See `FlagParser.parseAnywhere`.
-    var operandsBeforeRest = Int.max
+    var operandsBeforeRest: Int
     /// Whether the text output is YAML, which `--write-out` may then name.
-    var printsYAML = false
+    var printsYAML: Bool
     let action: Action
+
+    package init(
+        name: String, usage: String, argumentsUsage: String = "", description: String? = nil, flags: [Flag] = [],
+        operandsBeforeRest: Int = .max, printsYAML: Bool = false, action: Action
+    ) {
+        (self.name, self.usage, self.argumentsUsage, self.description) = (name, usage, argumentsUsage, description)
+        (self.flags, self.operandsBeforeRest, self.printsYAML, self.action) = (flags, operandsBeforeRest, printsYAML, action)
+    }
 
     var isSupported: Bool { if case .unsupported = action { false } else { true } }
 
@@ -30,7 +38,7 @@ struct Command: Sendable {
 }
 
 /// The flags, options and environment of a running v2 command.
-struct Invocation: Sendable {
+package struct Invocation: Sendable {
     let flags: ParsedFlags
     let options: GlobalOptions
     let context: ControlContext

@@ -15,7 +15,7 @@ enum V2Spelling {
     ]
 
     /// Replaces the global flags of API 2, and `--json`, with their equivalents. The values of flags stay as they are.
-    static func translated(_ words: [String]) -> [String] {
+    static func translated(_ words: [String], extra: [Command] = []) -> [String] {
         var (result, rest) = ([String](), words[...])
         while let word = rest.first, word != "--" {
             rest.removeFirst()
@@ -23,7 +23,7 @@ enum V2Spelling {
             let name = word.hasPrefix("-") ? String(flag.drop { $0 == "-" }) : ""
             guard name != "no-sync" else { continue }
             result.append(flags[name].map { $0 + word.dropFirst(flag.count) } ?? word)
-            if flag == word, V3.Runner.takesValue(name), let value = rest.popFirst() {
+            if flag == word, V3.Runner.takesValue(name, extra: extra), let value = rest.popFirst() {
                 result.append(value)
             }
         }

@@ -3,7 +3,9 @@ import Manual
 
 /// The `completion` command: generates shell completion scripts and the manual page from the flag and command tables.
 enum CompletionCommand {
-    @Sendable static func run(_ invocation: Invocation) async throws { try print(manual, invocation) }
+    @Sendable static func run(_ invocation: Invocation) async throws {
+        try print(manual(extra: invocation.context.extraCommands), invocation)
+    }
 
     static func print(_ manual: ProgramManual, _ invocation: Invocation) throws(CommandError) {
         guard invocation.arguments.count == 1, let text = invocation.arguments.first.flatMap(manual.text) else {
@@ -12,7 +14,7 @@ enum CompletionCommand {
         invocation.console.out(text)
     }
 
-    private static var manual: ProgramManual {
+    private static func manual(extra: [Command]) -> ProgramManual {
         ProgramManual(
             name: "etclitectl", aliases: ["etcdctl"], summary: "a command line client for etclite and etcd",
             version: HelpText.version, chapter: 1,
@@ -21,7 +23,8 @@ enum CompletionCommand {
                 ("Global options", (GlobalOptions.flags + CommandLineRunner.programFlags).map(describe)),
                 ("Global options of API 3", V3.Options.flags.filter { !isV2GlobalFlag($0) }.map(describe)),
             ],
-            commands: merged(CommandTable.commands.map(describe), V3.CommandTable.commands.filter(\.isSupported).map(describe)),
+            commands: merged(
+                CommandTable.commands.map(describe), (V3.CommandTable.commands + extra).filter(\.isSupported).map(describe)),
             sections: [
                 ProgramManual.Section(
                     "Description",

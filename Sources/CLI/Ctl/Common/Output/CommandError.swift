@@ -1,16 +1,16 @@
 /// An error that ends a command, with its stderr text and exit status.
-struct CommandError: Error, Equatable {
-    static let badArguments: Int32 = 1
+package struct CommandError: Error, Equatable {
+    package static let badArguments: Int32 = 1
     static let badConnection: Int32 = 2
     static let noSuchCommand: Int32 = 3
     static let serverError: Int32 = 4
     static let clusterNotHealthy: Int32 = 5
 
-    let text: String
+    package let text: String
     let status: Int32
 
     /// Prints the text followed by a newline.
-    init(lines: String, status: Int32 = badArguments) {
+    package init(lines: String, status: Int32 = badArguments) {
         text = lines + "\n"
         self.status = status
     }

@@ -8,9 +8,9 @@ import Recovery
 #endif
 
 /// The standard streams of a command. Tests substitute closures that collect the output.
-struct Console: Sendable {
-    let out: @Sendable (String) -> Void
-    let err: @Sendable (String) -> Void
+package struct Console: Sendable {
+    package let out: @Sendable (String) -> Void
+    package let err: @Sendable (String) -> Void
     /// Reads all of stdin as raw bytes.
     let readInput: @Sendable () -> [UInt8]
     /// Reads one line without echo; returns nil at the end of the input.
@@ -23,8 +23,8 @@ struct Console: Sendable {
     /// and does not read past the line.
     var readInputLine: @Sendable () -> [UInt8] = { [] }
 
-    func line(_ text: String) { out(text + "\n") }
-    func errorLine(_ text: String) { err(text + "\n") }
+    package func line(_ text: String) { out(text + "\n") }
+    package func errorLine(_ text: String) { err(text + "\n") }
 
     /// Reports progress on standard error, if that is a terminal, for as long as the result exists.
     func progress(_ stage: String) -> ProgressPrinter { ProgressPrinter(stage) { errorLine($0) } }
@@ -133,7 +133,7 @@ private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ coun
 
 extension Console {
     /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
-    func confirms(_ question: String) -> Bool {
+    package func confirms(_ question: String) -> Bool {
         err(question + " [y/N] ")
         let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
         return answer == "y" || answer == "yes"

@@ -1,7 +1,7 @@
 import HTTPTransport
 
 /// The v2 API client. Like etcd's Go client, it tries the endpoints in random order and then prefers the one that responded.
-struct ClusterClient: Sendable {
+package struct ClusterClient: Sendable {
     /// Large, because a recursive listing contains a whole subtree.
     private static let maxBodyBytes = 1 << 30
     private static let maxRedirects = 10
@@ -15,7 +15,7 @@ struct ClusterClient: Sendable {
     private let authorization: String?
 
     /// - Parameter authorization: The value of the Authorization header, if a user is configured.
-    init(
+    package init(
         endpoints: [HTTPURL], http: HTTPClient, options: GlobalOptions, console: Console, authorization: String?
     ) {
         self.endpoints = endpoints.shuffled()
@@ -43,7 +43,7 @@ struct ClusterClient: Sendable {
 
     /// - Parameter deadline: The deadline for all attempts together; nil for none.
     /// - Throws: `ClusterError`.
-    mutating func response(
+    package mutating func response(
         to request: ClusterRequest, before deadline: ContinuousClock.Instant?
     ) async throws -> HTTPClientResponse {
         var attempts: [ClusterError.Attempt] = []

@@ -42,7 +42,7 @@ enum ClusterError: Error, Equatable, CustomStringConvertible {
 }
 
 /// An error response, or a response that cannot be decoded.
-enum UnexpectedResponse: Error, Equatable, CustomStringConvertible {
+package enum UnexpectedResponse: Error, Equatable, CustomStringConvertible {
     /// etcd's v2 error object.
     case etcdError(code: Int, message: String, cause: String, index: UInt64)
     /// A rejection with the server's message.
@@ -51,7 +51,7 @@ enum UnexpectedResponse: Error, Equatable, CustomStringConvertible {
     case emptyBody
     case invalidJSON
 
-    var description: String {
+    package var description: String {
         switch self {
         case .etcdError(let code, let message, let cause, let index): "\(code): \(message) (\(cause)) [\(index)]"
         case .serverMessage(let reason): reason

@@ -3,7 +3,7 @@ import GoCompat
 import HTTPTransport
 
 /// A v2 API request, independent of the endpoint.
-struct ClusterRequest: Equatable, Sendable {
+package struct ClusterRequest: Equatable, Sendable {
     let method: String
     /// The path, before percent-encoding.
     let path: String
@@ -42,6 +42,11 @@ struct ClusterRequest: Equatable, Sendable {
 }
 
 extension ClusterRequest {
+    /// A request for one key. Only a GET may be repeated.
+    package init(_ method: String, key: [UInt8], query: [String: String], form: [String: [UInt8]]? = nil) {
+        self.init(method: method, path: "/v2/keys", key: key, query: query, form: form, isAtMostOnce: method != "GET")
+    }
+
     static let members = ClusterRequest(method: "GET", path: "/v2/members")
     static let leader = ClusterRequest(method: "GET", path: "/v2/members/leader")
 

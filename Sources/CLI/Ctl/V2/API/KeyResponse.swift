@@ -3,15 +3,15 @@ import GoCompat
 import HTTPTransport
 
 /// A v2 node in a response. Absent fields get Go's zero values, because etcdctl prints them.
-struct KeyNode: Decodable, Equatable, Sendable {
-    var key = ""
-    var isDirectory = false
-    var value = ""
+package struct KeyNode: Decodable, Equatable, Sendable {
+    package var key = ""
+    package var isDirectory = false
+    package var value = ""
     var nodes: [KeyNode]?
-    var createdIndex: UInt64 = 0
-    var modifiedIndex: UInt64 = 0
+    package var createdIndex: UInt64 = 0
+    package var modifiedIndex: UInt64 = 0
     /// An RFC 3339 timestamp with fractional seconds, as sent by the server.
-    var expiration: String?
+    package var expiration: String?
     /// The remaining TTL in seconds.
     var ttl: Int64 = 0
 
@@ -21,7 +21,7 @@ struct KeyNode: Decodable, Equatable, Sendable {
 
     init() {}
 
-    init(from decoder: any Decoder) throws {
+    package init(from decoder: any Decoder) throws {
         let fields = try decoder.container(keyedBy: Key.self)
         key = try fields.decodeIfPresent(String.self, forKey: .key) ?? ""
         isDirectory = try fields.decodeIfPresent(Bool.self, forKey: .dir) ?? false
@@ -35,10 +35,10 @@ struct KeyNode: Decodable, Equatable, Sendable {
 }
 
 /// A successful response from `/v2/keys`.
-struct KeyResponse: Equatable, Sendable {
+package struct KeyResponse: Equatable, Sendable {
     let action: String
-    let node: KeyNode
-    let previous: KeyNode?
+    package let node: KeyNode
+    package let previous: KeyNode?
     /// The v2 index from the `X-Etcd-Index` header; 0 if the header is missing.
     let index: UInt64
 
@@ -63,7 +63,7 @@ struct KeyResponse: Equatable, Sendable {
     }
 
     /// - Throws: `UnexpectedResponse`.
-    init(_ response: HTTPClientResponse) throws {
+    package init(_ response: HTTPClientResponse) throws {
         let body = Data(response.body)
         guard response.status == 200 || response.status == 201 else {
             guard let errorBody = try? CheckedJSON.decode(V2ErrorBody.self, from: body) else {

@@ -2,7 +2,7 @@ import GoCompat
 import TLS
 
 /// The global v2 options, from the flags before the command or from their environment variables.
-struct GlobalOptions: Sendable {
+package struct GlobalOptions: Sendable {
     /// The unparsed endpoints; never empty.
     let endpoints: [String]
     /// The domain for DNS SRV discovery. Discovered endpoints take precedence over `endpoints`.
@@ -20,7 +20,7 @@ struct GlobalOptions: Sendable {
     /// The TLS configuration for encrypted endpoints.
     let tls: TLSPolicy
 
-    static let flags: [Flag] = [
+    package static let flags: [Flag] = [
         Flag("debug", kind: .bool, usage: "output cURL commands which can be used to reproduce the request"),
         Flag("no-sync", kind: .bool, usage: "don't synchronize cluster information before sending request"),
         Flag(
@@ -56,7 +56,7 @@ struct GlobalOptions: Sendable {
     private static let defaultEndpoints = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 
     /// - Throws: `CommandError` if the TLS options are inconsistent or their files cannot be loaded.
-    init(_ flags: ParsedFlags, environment: [String: String]) throws(CommandError) {
+    package init(_ flags: ParsedFlags, environment: [String: String]) throws(CommandError) {
         func firstNonEmpty(_ texts: String?...) -> String? { texts.compactMap { $0 }.first { !$0.isEmpty } }
         discoveryDomain = firstNonEmpty(flags.string("discovery-srv"), environment["ETCDCTL_DISCOVERY_SRV"])
         isInsecureDiscoveryAllowed =

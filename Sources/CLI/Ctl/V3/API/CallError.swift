@@ -1,6 +1,6 @@
 extension V3 {
     /// A failed v3 call.
-    enum CallError: Error, Equatable, CustomStringConvertible {
+    package enum CallError: Error, Equatable, CustomStringConvertible {
         /// The server's error: a gRPC status code, and the message by which etcd's clients identify the error.
         case rejected(code: Int, message: String)
         case deadlineExceeded
@@ -15,7 +15,7 @@ extension V3 {
         /// A member that returns this message has not processed the request, so it is safe to retry on another member.
         static let noConnectionMessage = "there is no connection available"
 
-        var description: String {
+        package var description: String {
             switch self {
             case .rejected(_, let message) where message.hasPrefix("etcdserver: "): message
             case .rejected(let code, let message): "rpc error: code = \(Self.name(of: code)) desc = \(message)"

@@ -5,31 +5,31 @@ import SwiftProtobuf
 
 extension V3 {
     /// A server address.
-    struct Endpoint: Equatable, Sendable {
+    package struct Endpoint: Equatable, Sendable {
         /// The address as the user wrote it.
-        let text: String
-        let url: HTTPURL
+        package let text: String
+        package let url: HTTPURL
     }
 
     /// The v3 API client. Each call goes over gRPC to the first endpoint that responds. Copies share their connections.
-    struct Client: Sendable {
+    package struct Client: Sendable {
         /// Large, because a range response can contain every key.
         static let maxMessageBytes = 1 << 30
         private static let retryDelay = Duration.milliseconds(100)
 
-        private(set) var endpoints: [Endpoint]
+        package private(set) var endpoints: [Endpoint]
         let grpc: GRPCClient
         /// The timeout for one connection attempt.
-        let dialTimeout: Duration
+        package let dialTimeout: Duration
         /// The timeout for a whole call.
-        let callTimeout: Duration
+        package let callTimeout: Duration
         /// Reports why an endpoint is skipped.
         let logFailover: @Sendable (String) -> Void
         /// The authentication token; nil if no user is configured.
-        var token: String?
+        package var token: String?
 
         /// For the routes beside the v3 API, with the same TLS policy.
-        var http: HTTPClient { grpc.http }
+        package var http: HTTPClient { grpc.http }
 
         /// Returns a client that uses only this endpoint.
         func at(_ endpoint: Endpoint) -> Client {
@@ -43,7 +43,7 @@ extension V3 {
 
         /// - Parameter timeout: The timeout for all attempts together; defaults to `callTimeout`.
         /// - Throws: `CallError` or `CancellationError`.
-        func call<Request, Response>(
+        package func call<Request, Response>(
             _ method: Method<Request, Response>, _ request: Request = Request(), timeout: Duration? = nil
         ) async throws -> Response {
             let deadline = ContinuousClock.now + (timeout ?? callTimeout)

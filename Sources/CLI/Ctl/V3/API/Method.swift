@@ -2,11 +2,11 @@ import EtcdProto
 import SwiftProtobuf
 
 /// The namespace of the v3 client.
-enum V3 {}
+package enum V3 {}
 
 extension V3 {
     /// A v3 API method: its gRPC path and the types of its messages.
-    struct Method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>: Sendable {
+    package struct Method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>: Sendable {
         /// The path after `/etcdserverpb.`.
         let path: String
         /// True if the request is safe to retry.
@@ -17,14 +17,14 @@ extension V3 {
 }
 
 extension V3.Method {
-    static var range: V3.Method<Etcdserverpb_RangeRequest, Etcdserverpb_RangeResponse> {
+    package static var range: V3.Method<Etcdserverpb_RangeRequest, Etcdserverpb_RangeResponse> {
         .init(path: "KV/Range", isIdempotent: true)
     }
     static var put: V3.Method<Etcdserverpb_PutRequest, Etcdserverpb_PutResponse> { .init(path: "KV/Put") }
     static var deleteRange: V3.Method<Etcdserverpb_DeleteRangeRequest, Etcdserverpb_DeleteRangeResponse> {
         .init(path: "KV/DeleteRange")
     }
-    static var transaction: V3.Method<Etcdserverpb_TxnRequest, Etcdserverpb_TxnResponse> { .init(path: "KV/Txn") }
+    package static var transaction: V3.Method<Etcdserverpb_TxnRequest, Etcdserverpb_TxnResponse> { .init(path: "KV/Txn") }
     static var compact: V3.Method<Etcdserverpb_CompactionRequest, Etcdserverpb_CompactionResponse> {
         .init(path: "KV/Compact")
     }
@@ -41,7 +41,7 @@ extension V3.Method {
     static var leaseKeepAlive: V3.Method<Etcdserverpb_LeaseKeepAliveRequest, Etcdserverpb_LeaseKeepAliveResponse> {
         .init(path: "Lease/LeaseKeepAlive", isIdempotent: true)
     }
-    static var leaseTimeToLive: V3.Method<Etcdserverpb_LeaseTimeToLiveRequest, Etcdserverpb_LeaseTimeToLiveResponse> {
+    package static var leaseTimeToLive: V3.Method<Etcdserverpb_LeaseTimeToLiveRequest, Etcdserverpb_LeaseTimeToLiveResponse> {
         .init(path: "Lease/LeaseTimeToLive", isIdempotent: true)
     }
     static var leases: V3.Method<Etcdserverpb_LeaseLeasesRequest, Etcdserverpb_LeaseLeasesResponse> {

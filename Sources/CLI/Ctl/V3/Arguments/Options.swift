@@ -9,17 +9,17 @@ import TLS
 
 extension V3 {
     /// The global v3 options, from flags or from their environment variables.
-    struct Options: Sendable {
+    package struct Options: Sendable {
         let endpoints: [String]
         let discoveryDomain: String?
         let discoveryName: String
         let isInsecureDiscoveryAllowed: Bool
-        let format: Printer.Format
+        package let format: Printer.Format
         let isHexadecimal: Bool
         let dialTimeout: Duration
-        let commandTimeout: Duration
+        package let commandTimeout: Duration
         /// True if `commandTimeout` was set explicitly.
-        let hasCommandTimeout: Bool
+        package let hasCommandTimeout: Bool
         let isDebug: Bool
         let release: EtcdRelease
         /// False if `endpoints` is the default.
@@ -147,12 +147,12 @@ extension V3 {
         }
     }
 
-    typealias Credentials = (name: String, password: String)
+    package typealias Credentials = (name: String, password: String)
 
     /// The flags, options and environment of a running v3 command.
-    struct Invocation: Sendable {
+    package struct Invocation: Sendable {
         let words: ParsedWords
-        let options: Options
+        package let options: Options
         let context: ControlContext
         var printer: Printer
 
@@ -163,19 +163,19 @@ extension V3 {
             printer = Printer(format: options.format, isHexadecimal: options.isHexadecimal, console: context.console)
         }
 
-        var flags: ParsedFlags { words.flags }
-        var arguments: [String] { words.flags.arguments }
-        var console: Console { context.console }
+        package var flags: ParsedFlags { words.flags }
+        package var arguments: [String] { words.flags.arguments }
+        package var console: Console { context.console }
 
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///
         /// - Throws: `CommandError`.
-        func connect() async throws -> Client { try await authenticated(unauthenticatedClient(), as: credentials()) }
+        package func connect() async throws -> Client { try await authenticated(unauthenticatedClient(), as: credentials()) }
 
         /// Returns a client without authenticating.
         ///
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
-        func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
+        package func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
             var texts = try await discoveredEndpoints()
             if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
             var client = client(
@@ -192,7 +192,7 @@ extension V3 {
                 logFailover: { console.errorLine($0) })
         }
 
-        static func endpoint(_ text: String, scheme: String) throws(CommandError) -> Endpoint {
+        package static func endpoint(_ text: String, scheme: String) throws(CommandError) -> Endpoint {
             do throws(HTTPClientError) {
                 return Endpoint(text: text, url: try HTTPURL(parsing: text.contains("://") ? text : scheme + text))
             } catch {
@@ -201,7 +201,7 @@ extension V3 {
         }
 
         /// Returns the configured user, if any. Prompts for a password that was not given.
-        func credentials() throws(CommandError) -> Credentials? {
+        package func credentials() throws(CommandError) -> Credentials? {
             try options.token == nil ? credentials(user: options.user, password: options.password) : nil
         }
 

@@ -7,11 +7,11 @@ extension V3 {
     struct Runner: Sendable {
         let context: ControlContext
         let help: HelpPages
-        var commands = CommandTable.commands
+        let commands: [Command]
 
         /// - Parameter words: The arguments, without the program name.
         func run(_ words: [String]) async throws {
-            let located = Self.operands(of: words)
+            let located = Self.operands(of: words, extra: context.extraCommands)
             guard let first = located.first else {
                 _ = try parse(
                     words, help.globalFlags + [HelpPages.help(for: help.program)], page: help.application(commands))
@@ -30,7 +30,9 @@ extension V3 {
             }
             let page = help.command(command, path: path, inherited: inherited)
             if case .group(let members) = command.action {
-                if let next = Self.operands(of: words).first, let member = Self.command(next.word, in: members) {
+                if let next = Self.operands(of: words, extra: context.extraCommands).first,
+                    let member = Self.command(next.word, in: members)
+                {
                     var rest = words
                     rest.remove(at: next.position)
                     return try await run(member, path: "\(path) \(member.name)", words: rest, inherited: command.flags)
@@ -88,7 +90,7 @@ extension V3 {
 
         private func unknownCommandError(_ word: String) -> CommandError {
             // Any two letters are similar to `du`, so the commands that etcdctl lacks must also share the first letter.
-            let unrelated = InspectCommands.commands.map(\.name).filter { $0.first != word.first }
+            let unrelated = context.extraCommands.map(\.name).filter { $0.first != word.first }
             let similar = commands.filter(\.isSupported).map(\.name).filter {
                 Self.isSimilar(word, $0) && !unrelated.contains($0)
             }
@@ -105,7 +107,7 @@ extension V3 {
         }
 
         /// Returns the words that are neither flags nor their values. A command's flags may precede its name.
-        static func operands(of words: [String]) -> [(position: Int, word: String)] {
+        static func operands(of words: [String], extra: [Command] = []) -> [(position: Int, word: String)] {
             var operands: [(position: Int, word: String)] = []
             var position = 0
             while position < words.count, words[position] != "--" {
@@ -113,7 +115,7 @@ extension V3 {
                 if !word.hasPrefix("-") || word.utf8.count < 2 {
                     operands.append((position, word))
                 } else if !word.contains("=") {
-                    if takesValue(String(word.drop { $0 == "-" })) { position += 1 }
+                    if takesValue(String(word.drop { $0 == "-" }), extra: extra) { position += 1 }
                 }
                 position += 1
             }
@@ -121,8 +123,8 @@ extension V3 {
         }
 
         /// Whether the global flag of this name, or else the first command's that has one, is followed by a value.
-        static func takesValue(_ name: String) -> Bool {
-            let known = Options.flags + GlobalOptions.flags + allFlags(of: CommandTable.commands)
+        static func takesValue(_ name: String, extra: [Command]) -> Bool {
+            let known = Options.flags + GlobalOptions.flags + allFlags(of: CommandTable.commands + extra)
             return known.first { $0.names.contains(name) }?.isBool == false
         }
 

@@ -11,7 +11,7 @@ extension V3 {
                 role, check, DowngradeCommands.command, Ctl.CommandTable.completion,
                 .unsupported("diagnosis", "use the commands endpoint status, endpoint health and top instead"),
                 .unsupported("migrate", "etclite keeps serving the v2 keys, so they need no conversion"),
-            ] + InspectCommands.commands
+            ]
 
         private static func bool(_ name: String, _ usage: String) -> Flag { Flag(name, kind: .bool, usage: usage) }
         private static func text(_ name: String, _ usage: String, default value: String = "") -> Flag {

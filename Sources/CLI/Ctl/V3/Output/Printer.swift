@@ -3,8 +3,8 @@ import GoCompat
 
 extension V3 {
     /// Prints responses in the format that `--write-out` selects.
-    struct Printer: Sendable {
-        enum Format: String, Sendable {
+    package struct Printer: Sendable {
+        package enum Format: String, Sendable {
             case simple, fields, json, protobuf, table
         }
 
@@ -77,11 +77,11 @@ extension Console {
 
 extension CommandError {
     /// The exit statuses of API 3 that differ from those of API 2.
-    static let badFeature: Int32 = 4
+    package static let badFeature: Int32 = 4
     static let invalidInput: Int32 = 3
     static let interrupted: Int32 = 5
-    static let badUsage: Int32 = 128
+    package static let badUsage: Int32 = 128
 
     /// The v3 format: `Error:` and one space.
-    init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
+    package init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
 }

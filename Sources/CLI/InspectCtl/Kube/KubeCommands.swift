@@ -1,3 +1,4 @@
+import Ctl
 import GoCompat
 
 /// `etclitectl kube`: the history of a Kubernetes cluster, by object instead of by key.

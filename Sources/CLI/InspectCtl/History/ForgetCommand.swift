@@ -1,3 +1,4 @@
+import Ctl
 import GoCompat
 import History
 import InspectProto

@@ -1,3 +1,4 @@
+import Ctl
 import History
 
 /// The cluster's keys at the revision of the preview, for a revert whose past comes from files.

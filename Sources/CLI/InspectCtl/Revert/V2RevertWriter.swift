@@ -1,3 +1,4 @@
+import Ctl
 import History
 
 /// Reverts v2 nodes one at a time, since v2 has no transactions. Files are guarded by `prevIndex` or `prevExist=false`.
@@ -64,13 +65,13 @@ struct V2RevertWriter: RevertWriter {
     }
 
     private mutating func read(_ key: [UInt8]) async throws -> KeyNode? {
-        try await send(ClusterRequest(method: "GET", path: "/v2/keys", key: key, query: ["quorum": "true"]))?.node
+        try await send(ClusterRequest("GET", key: key, query: ["quorum": "true"]))?.node
     }
 
     private mutating func change(_ method: String, _ key: [UInt8], _ query: [String: String], _ form: [String: [UInt8]]? = nil)
         async throws -> Bool
     {
-        let request = ClusterRequest(method: method, path: "/v2/keys", key: key, query: query, form: form, isAtMostOnce: true)
+        let request = ClusterRequest(method, key: key, query: query, form: form)
         guard let response = try await send(request) else { return false }
         revisions.append(Int64(clamping: response.node.modifiedIndex))
         if query["dir"] != nil, response.previous?.isDirectory == false {

@@ -1,3 +1,4 @@
+import Ctl
 import History
 import Kubernetes
 import MVCC

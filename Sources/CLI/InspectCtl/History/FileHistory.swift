@@ -1,3 +1,4 @@
+import Ctl
 import EtcdFormats
 import GoCompat
 import History

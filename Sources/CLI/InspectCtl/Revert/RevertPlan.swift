@@ -1,3 +1,4 @@
+import Ctl
 import FoundationEssentials
 import Glibc
 import History

@@ -1,3 +1,4 @@
+import Ctl
 import EtcdProto
 import FoundationEssentials
 import History

@@ -1,3 +1,4 @@
+import Ctl
 import EtcdProto
 import FoundationEssentials
 import History
@@ -71,7 +72,7 @@ struct V3RevertWriter: RevertWriter {
                 continue
             }
             // The change may be the last transaction of a run that was killed.
-            let found = try await client.call(.range, V3.KeyRange(key: step.key).rangeRequest).kvs.first
+            let found = try await client.call(.range, .with { $0.key = Data(step.key) }).kvs.first
             let state = found.map { KeyState(value: Array($0.value), created: 0, modified: 0, lease: $0.lease) }
             report(step.with(KeyState.isReverted(state, to: step.target) ? .alreadyReverted : .conflict))
         }

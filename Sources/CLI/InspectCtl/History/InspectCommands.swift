@@ -1,3 +1,4 @@
+import Ctl
 import FoundationEssentials
 import GoCompat
 import History
@@ -6,8 +7,10 @@ import MVCC
 import Presentation
 
 /// The commands that etcdctl does not have. They serve both key stores, so they do not depend on ETCDCTL_API.
-enum InspectCommands {
-    static let commands = [history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top, status]
+package enum InspectCommands {
+    package static let commands = [
+        history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top, status,
+    ]
 
     private static let v2 = Flag("v2", kind: .bool, usage: "use the v2 key tree, where a prefix names a directory")
     private static let consistency = Flag(
