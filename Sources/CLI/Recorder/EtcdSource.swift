@@ -152,12 +152,11 @@ final class EtcdSource: Sendable {
 
     private func logIn() async throws {
         guard let user else { return }
-        token.withLock { $0 = nil }
         let request = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (user.name, user.password) }
         do {
             let response: Etcdserverpb_AuthenticateResponse = try await call("Auth/Authenticate", request, seconds: 10)
             token.withLock { $0 = response.token }
-        } catch GRPCClient.Failure.status(_, "etcdserver: authentication is not enabled") {}
+        } catch GRPCClient.Failure.status(_, "etcdserver: authentication is not enabled") { token.withLock { $0 = nil } }
     }
 
     private func callRenewingToken<Response: Message>(_ method: String, _ request: some Message, seconds: Int) async throws
@@ -184,7 +183,8 @@ final class EtcdSource: Sendable {
         async throws
     {
         var metadata: HTTPClientHeaders = ["user-agent": "etcliteutl", "hasleader": "true"]
-        if let token = token.withLock({ $0 }) { metadata.append("token", token) }
+        // etcd rejects a login with an expired token. Clearing it instead would fail the concurrent calls.
+        if method != "Auth/Authenticate", let token = token.withLock({ $0 }) { metadata.append("token", token) }
         try await grpc.call(
             url.with(target: "/etcdserverpb." + method), metadata: metadata, messages: [request.serializedBytes()],
             halfCloses: seconds != nil, deadlines: HTTPClientDeadlines(connect: .seconds(5), total: seconds.map { .seconds($0) })
