@@ -80,7 +80,7 @@ final class UndeleteCommand {
                 v3: root.isEphemeral
                     ? "events and leases are not undeleted; use `etclitectl revert`"
                     : "no deletion of \(root.argumentText) begins in the history. Check the name with `etclitectl kube deleted`, "
-                        + "or give an older archive or backup as --source")
+                        + "or give an older archive or backup as --source. A deletion within a gap needs a backup from before it")
         }
         (self.invocation, self.isJSON, self.cluster, self.subject, self.saved) = (invocation, isJSON, cluster, subject, saved)
         (record, self.deletion, isFiltered, revision) = (found, deletion, reader.history.isFiltered, status.revision)
