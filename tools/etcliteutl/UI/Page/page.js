@@ -140,7 +140,8 @@ async function drawMoment() {
   for (const column of $("bars").children) column.className = +column.dataset.start >= moment.index ? "future" : "";
   $("selection").textContent = moment.selection;
   for (const id of moment.parents) expanded.add(id);
-  $("notices").textContent = moment.notices.join("\n");
+  const gap = "The history has a gap. Only one side of it is shown and searched; choose the range of indexes above the timeline.";
+  $("notices").textContent = [...moment.notices, ...($("windows").hidden ? [] : [gap])].join("\n");
   $("purpose").textContent = moment.purpose;
   $("command").textContent = moment.command ?? "";
   $("copy").textContent = "Copy";
