@@ -1,5 +1,6 @@
 import History
 import Kubernetes
+import Presentation
 import Testing
 
 /// Objects are named by their keys below `/registry/`. An object's UID is its name unless one is given.
@@ -53,7 +54,7 @@ final class UndeletePlanTests {
         for change in changes where change.index < deletion.root.change.index {
             before[try #require(ObjectKey(change.key))] = change.after
         }
-        var plan = UndeletePlan(deletion, before: before, restoresRepeated: force)
+        var plan = UndeletePlan(deletion, before: before, isForced: force)
         let wanted = cluster.keysToRead(for: plan)
         cluster.states = states.filter { wanted.contains($0.key) }
         for (key, state) in states where key.resource == "services" { cluster.addService(key, state.value) }
@@ -172,11 +173,12 @@ final class UndeletePlanTests {
         #expect(try verdicts("web") == ["web": .replaced, "set": .needsOwner("Deployment web")])
     }
 
-    @Test func contentsReturnIntoANewNamespaceButNotIntoATerminatingOne() throws {
+    @Test func contentsReturnIntoANewNamespaceOnlyByForceAndNeverIntoATerminatingOne() throws {
         put("namespaces/n", marked: true)
         delete("deployments/n/web", "namespaces/n")
         put("namespaces/n", uid: "new")
-        #expect(try verdicts("n") == ["n": .replaced, "web": .restore])
+        #expect(try verdicts("n") == ["n": .replaced, "web": .namespaceReplaced])
+        #expect(try verdicts("n", force: true) == ["n": .replaced, "web": .restore])
         put("namespaces/n", uid: "new", marked: true)
         #expect(try verdicts("n") == ["n": .replaced, "web": .needsContainer(key("namespaces/n"))])
     }
@@ -198,6 +200,7 @@ final class UndeletePlanTests {
         put("ipaddresses/ip", spec: #"{"parentRef":{"resource":"services","namespace":"n","name":"old"}}"#)
         delete("services/specs/n/old", "ipaddresses/ip")
         #expect(try verdicts("old") == ["old": .restore, "ip": .restore])
+        #expect(try plan("old").plan.items.map(\.isDelayed) == [false, true])
         put("services/specs/m/new", spec: spec)
         #expect(
             try verdicts("old") == [
@@ -272,13 +275,31 @@ final class UndeletePlanTests {
         #expect(try verdicts("web")["set"] == .deletedAgain)
     }
 
-    @Test func editDuringTheDeletionHasACaveat() throws {
-        put("secrets/n/rotated", "secrets/n/same", owners: ["web"])
+    @Test func editOrRevocationWhileTheOwnerIsHeldHasACaveat() throws {
+        put("secrets/n/rotated", "secrets/n/same", "rolebindings/n/revoked", owners: ["web"])
         put("deployments/n/web", marked: true)
         put("secrets/n/rotated", owners: ["web"], spec: "1")
-        delete("deployments/n/web", "secrets/n/rotated", "secrets/n/same")
+        delete("rolebindings/n/revoked", "deployments/n/web", "secrets/n/rotated", "secrets/n/same")
         let (plan, cluster) = try plan("web")
-        #expect(plan.items.filter { cluster.caveat(for: $0) != nil }.map(\.key.name) == ["rotated"])
+        #expect(plan.items.filter { cluster.caveat(for: $0) != nil }.map(\.key.name) == ["revoked", "rotated"])
+    }
+
+    @Test func ownerTakesNothingOutsideItsNamespace() {
+        put("rolebindings/m/other", "clusterrolebindings/global", owners: ["web"])
+        delete("deployments/n/web", "rolebindings/m/other", "clusterrolebindings/global")
+        #expect(groups == [["web"], ["other"], ["global"]])
+    }
+
+    @Test func namesAreComparedAsBytesAndNeverPrintedAsFlags() {
+        #expect(Set([key("roles/n/\u{e9}"), key("roles/n/e\u{301}")]).count == 2)
+        #expect(key("roles/n/--force").argumentText == "roles/--force -n n")
+    }
+
+    @Test func rolloutThatCannotBeDelayedHasACaveat() throws {
+        put("replicasets/n/set", "replicasets/n/next", owners: ["web"], spec: #"{"replicas":1}"#)
+        delete("deployments/n/web", "replicasets/n/set", "replicasets/n/next")
+        let (plan, cluster) = try plan("web")
+        #expect(cluster.caveat(for: plan.items[0])?.contains("rollout") == true)
     }
 
     @Test func containersComeFirstFamiliesTogetherAndEncryptedValuesLast() {

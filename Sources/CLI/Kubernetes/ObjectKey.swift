@@ -38,6 +38,12 @@ package struct ObjectKey: Hashable, Sendable {
         (namespace, name) = (parts.first ?? "", last)
     }
 
+    /// `String` equates different Unicode spellings, which RBAC allows as the names of different objects.
+    package static func == (one: ObjectKey, other: ObjectKey) -> Bool {
+        (one.group, one.resource, one.namespace) == (other.group, other.resource, other.namespace)
+            && one.name.utf8.elementsEqual(other.name.utf8)
+    }
+
     /// The start of all keys for a value of `--etcd-prefix`, such as `/registry/`.
     package static func root(_ prefix: String) -> [UInt8] {
         let slash = UInt8(ascii: "/")

@@ -4,7 +4,11 @@ import Kubernetes
 
 extension ObjectKey {
     /// The words that name the object for `etclitectl kube` and `kubectl`.
-    package var arguments: [String] { [isCRD ? "crd" : qualifiedResource, name] + (namespace.isEmpty ? [] : ["-n", namespace]) }
+    package var arguments: [String] {
+        let kind = isCRD ? "crd" : qualifiedResource
+        return (name.utf8.first == UInt8(ascii: "-") ? [kind + "/" + name] : [kind, name])
+            + (namespace.isEmpty ? [] : ["-n", namespace])
+    }
 
     /// For example `deployments web -n shop`.
     package var argumentText: String { SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8) }
@@ -56,6 +60,8 @@ extension UndeletePlan.Item {
         case .staysOrphaned: ("skip", "it lost its owner reference, and was changed or deleted since")
         case .needsContainer(let container): ("conflict", "first undelete \(container.argumentText)")
         case .needsOwner(let owner): ("skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
+        case .namespaceReplaced:
+            ("conflict", "its namespace was created anew, perhaps for someone else; --force restores it there")
         case .stopping: ("conflict", "its kubelet is stopping it, which cannot be cancelled; repeat this once it is gone")
         case .needsNode(let node): ("conflict", "its node \(node.name) is gone; apply `kube get` without the nodeName")
         case .needsClaim(let claim):

@@ -82,6 +82,7 @@ private final class UndeleteRehearsal {
         #expect(isSettled, "\(differences.count) differ: \(differences.prefix(5).joined(separator: "\n"))")
         #expect(try kubectl(bystanders) == untouched)
         #expect(try storedSecret() == ciphertext)
+        #expect(try count("ipaddresses/") == count("services/specs/"))
         // Slices may be replaced, so they are only counted.
         try wait { try count("endpointslices/shop/") == 1 }
         try kubectl("create -n held configmap accepted")
@@ -111,6 +112,10 @@ private final class UndeleteRehearsal {
             "{apiVersion: v1, kind: ConfigMap, metadata: {name: anchor, namespace: held, finalizers: [example.com/hold]}}",
             "{apiVersion: v1, kind: Secret, metadata: {name: login, namespace: vault}, stringData: {password: hunter2}}",
         ])
+        // Without a kubelet, this rollout stalls at three old Pods and a new one.
+        try kubectl("create -n vault deployment rollout --image=old --replicas=3")
+        try wait { try count("pods/vault/rollout") == 3 }
+        try kubectl("set image -n vault deployment/rollout old=new")
         // No controller adopts this one, so undelete must add its owner reference.
         try wait { try count("replicasets/shop/") == 1 }
         let owner = try kubectl(
@@ -119,7 +124,7 @@ private final class UndeleteRehearsal {
         try create(["{apiVersion: v1, kind: ConfigMap, metadata: {name: nested, namespace: shop, \(owners)}}"])
         try createDatabases((0..<150).map { "db\($0)" })
         try wait {
-            try count("pods/") == 4 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1
+            try count("pods/") == 5 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1
         }
         try awaitGarbageCollector()
     }

@@ -140,6 +140,28 @@ struct UndeleteTests {
         try kube(["undelete", "dbs.example.com", "db"] + flags, store)
     }
 
+    @Test func failsIfPermissionsHideObjects() throws {
+        let store = try RevertFixture()
+        _ = try deleteNamespace(in: store)
+        for name in ["root", "tenant"] {
+            try store.ctl("user", "add", name + ":password")
+            try store.ctl("role", "add", name)
+            try store.ctl("user", "grant-role", name, name)
+        }
+        try store.ctl("role", "grant-permission", "tenant", "readwrite", "/k8s/namespaces/", "--prefix")
+        try store.ctl("auth", "enable")
+        #expect(try kube(undelete + ["--yes", "--user", "tenant:password"], store, status: 1).contains("1 back, but"))
+    }
+
+    @Test func youngHistoryIsListedAndControlCharactersAreEscaped() throws {
+        let (store, name) = (try RevertFixture(), "a\u{1b}[2J")
+        try store.put(["/k8s/clusterroles/" + name: object("a")])
+        try store.ctl("forget", "--before", "now", "--yes")
+        try store.delete("/k8s/clusterroles/" + name)
+        #expect(try kube(["history", "clusterrole", name, "--since", "1h"], store).contains("delete"))
+        #expect(try !kube(["undelete", "clusterrole", name, "--yes", "--wait", "0s"], store).utf8.contains(0x1b))
+    }
+
     @Test func ownerComesBackFromABackupAndEncryptedNeighboursAreNamed() throws {
         let store = try RevertFixture()
         let owned = object("owned", #","ownerReferences":[{"uid":"web"}]"#)

@@ -49,6 +49,18 @@ extension HistorySource {
         }
     }
 
+    /// Like `index(since:)`, but moves a moment that is not retained to the start of the next window.
+    func retainedIndex(since moment: Moment?) async throws -> (index: UInt64, isExact: Bool) {
+        guard let moment else { return (0, true) }
+        do { return (try await index(since: moment), true) } catch HistoryError.notRetained {
+            let windows = await allWindows()
+            guard let later = windows.first(where: { $0.starts(after: moment, in: space) }) else {
+                throw HistoryError.notRetained(windows)
+            }
+            return (later.start.index, false)
+        }
+    }
+
     func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyChange]) async throws -> Bool)
         async throws
     {

@@ -20,6 +20,7 @@ struct DeletionRecord {
     /// Where the history ends, or has a gap. Nil for a saved record.
     var end: HistoryPosition?
     var hasLaterGap = false
+    var isFiltered = false
     private var log: DeletionLog
     private let prefix: String
 
@@ -54,6 +55,7 @@ struct DeletionRecord {
                 "the history stops at \(end.text), when the deletion may have been under way. "
                     + "For the rest, give a --source that reaches further, or a backup from before the deletion.")
         }
+        if isFiltered { doubts.append("objects that you may not read are left out. Repeat this as a user who may read all.") }
         return doubts
     }
 }
@@ -71,15 +73,7 @@ struct DeletionReader {
         let since = try invocation.moment("since")
         let history = try await invocation.historySource(since: since, target: target)
         let windows = await history.allWindows()
-        var (start, isRetained) = (UInt64(0), true)
-        if let since {
-            do { start = try await history.index(since: since) } catch HistoryError.notRetained {
-                guard let later = windows.first(where: { $0.starts(after: since, in: .v3) }) else {
-                    throw HistoryError.notRetained(windows)
-                }
-                (start, isRetained) = (later.start.index, false)
-            }
-        }
+        let (start, isRetained) = try await history.retainedIndex(since: since)
         (self.history, prefix) = (history, invocation.flags.string("etcd-prefix"))
         spans = windows.filter { $0.end.index > start }.map { (max($0.start.index, start), $0.end.index) }
         isComplete = isRetained && windows.last?.contains(start) == true
@@ -155,6 +149,7 @@ struct DeletionReader {
                 return true
             }
         }
+        record.isFiltered = history.isFiltered
         return record
     }
 }

@@ -99,8 +99,9 @@ enum ObjectCommands {
         let history: any HistorySource = if let files { files } else { try await invocation.historySource(target: cluster) }
         let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(
             prefix: invocation.flags.string("etcd-prefix"))
-        let start = if let since { try await history.index(since: since) } else { UInt64(0) }
+        let (start, isExact) = try await history.retainedIndex(since: since)
         let end = if let until { try await history.position(at: until).index } else { history.now.index }
+        if start > end, !isExact { throw HistoryError.notRetained(await history.allWindows()) }
         guard start <= end else { throw CommandError(v3: "--since is later than --until; exchange them") }
         let (windows, selection) = (await history.allWindows(), KeySelection(.v3, KeyRange(key)))
         var count = 0
@@ -112,7 +113,7 @@ enum ObjectCommands {
                 return true
             }
         }
-        if since != nil {
+        if since != nil, isExact {
             try await history.require(after: start, upTo: end)
         } else if windows.count > 1 || windows.first?.start.index != 0 {
             console.errorLine("The retained history is \(windows.text).")

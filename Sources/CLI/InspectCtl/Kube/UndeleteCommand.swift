@@ -22,7 +22,9 @@ final class UndeleteCommand {
             Flag(
                 "until", kind: .string(),
                 usage: "undo the last deletion that began up to <when>, such as an index from `kube deleted`"),
-            Flag("force", kind: .bool, usage: "also restore the objects that were deleted again since"),
+            Flag(
+                "force", kind: .bool,
+                usage: "also restore the objects that were deleted again since, or whose namespace is a new one"),
             // The garbage collector looks for new CRDs every 30 s.
             Flag("wait", kind: .duration(default: 40_000_000_000, text: "40s"), usage: "how long the objects must stay"),
             Flag("plan", kind: .string(), usage: "the file of an unfinished undelete, in case the history has lost the deletion"),
@@ -36,7 +38,6 @@ final class UndeleteCommand {
     private let subject: RevertPlan.Subject
     private let record: DeletionRecord
     private let deletion: Deletion
-    private let isFiltered: Bool
     /// That of the cluster, before the history was opened.
     private let revision: Int64
     private var saved: RevertPlan?
@@ -83,11 +84,11 @@ final class UndeleteCommand {
                         + "or give an older archive or backup as --source. A deletion within a gap needs a backup from before it")
         }
         (self.invocation, self.isJSON, self.cluster, self.subject, self.saved) = (invocation, isJSON, cluster, subject, saved)
-        (record, self.deletion, isFiltered, revision) = (found, deletion, reader.history.isFiltered, status.revision)
+        (record, self.deletion, revision) = (found, deletion, status.revision)
     }
 
     private func execute() async throws {
-        let plan = UndeletePlan(deletion, before: record.before, restoresRepeated: flags.bool("force"))
+        let plan = UndeletePlan(deletion, before: record.before, isForced: flags.bool("force"))
         var run = try await UndeleteRun(
             plan, cluster, prefix: flags.string("etcd-prefix"), earlierRevisions: record.restoringRevisions)
         let caveats = printPreview(run)
@@ -110,7 +111,7 @@ final class UndeleteCommand {
             latest = try await rereadRecord() ?? record
             if let later = latest.deletion, !later.keys.isSubset(of: deletion.keys) {
                 try await run.refresh(
-                    replacingPlan: UndeletePlan(later, before: latest.before, restoresRepeated: flags.bool("force")))
+                    replacingPlan: UndeletePlan(later, before: latest.before, isForced: flags.bool("force")))
             }
         }
         try requireComplete(run.plan)
@@ -170,7 +171,6 @@ final class UndeleteCommand {
                 "The source ends at \(end.text), and the cluster is at revision \(revision). What was deleted in between is unknown."
             )
         }
-        if isFiltered { say("Warning: objects that you may not read are left out.") }
     }
 
     private func requireComplete(_ plan: UndeletePlan) throws(CommandError) {
@@ -182,6 +182,8 @@ final class UndeleteCommand {
         var advice = "Remove the cause, then run: "
         if missing.contains(where: { $0.verdict == .deletedAgain }) {
             advice = "If Kubernetes deleted them again, restart kube-controller-manager, and add --force to: "
+        } else if missing.contains(where: { $0.verdict == .namespaceReplaced }) {
+            advice = "If the users of the new namespace may have these objects, add --force to: "
         } else if missing.allSatisfy(\.verdict.isWrite) {
             advice = "The deletion may have been under way. To write the rest, run: "
         }
@@ -201,7 +203,7 @@ final class UndeleteCommand {
         }
         words += ["force", "other-cluster"].filter(flags.bool).map { "--" + $0 }
         if let saved { words += ["--plan", saved.path] }
-        return words.map(SafeText.shellQuoted).joined(separator: " ")
+        return SafeText.escaped(words.map(SafeText.shellQuoted).joined(separator: " ").utf8)
     }
 }
 

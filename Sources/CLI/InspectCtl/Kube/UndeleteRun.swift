@@ -7,7 +7,7 @@ struct UndeleteRun {
     /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, and a controller that is emptying a
     /// rescued namespace must finish its pass. Neither shows in the store.
     private static let containerPause = Duration.seconds(5)
-    /// For the garbage collector to notice the restored owners.
+    /// For the controllers to notice the restored objects.
     private static let ownerPause = Duration.seconds(3)
     /// A terminating object changes often, so its guard may fail a few times.
     private static let maxAttempts = 5
@@ -50,16 +50,21 @@ struct UndeleteRun {
     /// Writes the objects that the plan has as writes now, as far as they still are when their turn comes.
     mutating func write(warn: (String) -> Void) async throws {
         let confirmed = plan.items.map(\.verdict.isWrite)
+        // A terminating owner cannot wait, because the garbage collector is at work on it.
+        let isDelayed = plan.items.map { $0.isDelayed && $0.verdict == .restore }
         var (writer, needsPause) = (cluster.makeWriter(), false)
         for stage in plan.order.stages where stage.joined().contains(where: { confirmed[$0] }) {
             if needsPause { try await Task.sleep(for: Self.containerPause) }
-            let items = try await writeStage(stage.map { $0.filter { confirmed[$0] } }, addsOwners: false, &writer, warn: warn)
+            let items = try await writeStage(
+                stage.map { $0.filter { confirmed[$0] && !isDelayed[$0] } }, addsOwners: false, &writer, warn: warn)
             Failpoint.hit("undelete.after-stage")
             needsPause = items.contains { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }
         }
         let deferred = plan.order.positions.filter { confirmed[$0] && plan.items[$0].defersOwners }
-        guard !deferred.isEmpty else { return }
+        let delayed = plan.order.positions.filter { isDelayed[$0] }
+        guard !deferred.isEmpty || !delayed.isEmpty else { return }
         try await Task.sleep(for: Self.ownerPause)
+        _ = try await writeStage(delayed.map { [$0] }, addsOwners: false, &writer, warn: warn)
         _ = try await writeStage(deferred.map { [$0] }, addsOwners: true, &writer, warn: warn)
     }
 

@@ -100,8 +100,7 @@ package struct ClusterState {
 
     /// Describes what writing the object back does not make right. The text is not escaped.
     package func caveat(for item: UndeletePlan.Item) -> String? {
-        let edits = item.losesEdits ? "it loses the changes made after the deletion began, which `kube history` shows" : nil
-        let notes = [storageCaveat(for: item), edits].compactMap { $0 }
+        let notes = [storageCaveat(for: item)].compactMap { $0 } + item.caveats
         return notes.isEmpty ? nil : notes.joined(separator: "; ")
     }
 

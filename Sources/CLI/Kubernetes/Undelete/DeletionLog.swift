@@ -6,6 +6,8 @@ package struct Removal: Sendable {
     package let node: ObjectNode
     /// Without its values.
     package let change: KeyChange
+    /// Whether the garbage collector takes the dependents before the object itself.
+    let isForeground: Bool
     /// The log index at which the object left the store; nil if a finalizer holds it, or held it until it was rescued.
     package fileprivate(set) var removedAt: UInt64?
     /// The log index at which the same object was back.
@@ -51,6 +53,18 @@ package struct Deletion: Sendable {
             })
     }
 
+    /// The dependents that went while a finalizer held their owner: by its operator or by a person, not by the garbage collector.
+    var earlyDependents: Set<ObjectKey> {
+        let index = ObjectIndex(removals.map(\.node))
+        let early = removals.dropFirst().filter { removal in
+            index.containers(of: removal.node).isEmpty
+                && index.owners(of: removal.node).contains {
+                    !removals[$0].isForeground && removal.change.index < removals[$0].removedAt ?? .max
+                }
+        }
+        return Set(early.map(\.node.key))
+    }
+
     /// Whether the deletion may have taken more objects after a history that ends at `time`.
     package func mayContinue(after time: Int64) -> Bool {
         if root.node.key.isNamespace, root.removedAt != nil { return false }
@@ -90,7 +104,10 @@ package struct DeletionLog {
         let previous = positions[key]?.last
         if let old, !old.isTerminating, isGone || new?.isTerminating == true {
             positions[key, default: []].append(removals.count)
-            removals.append(Removal(node: old, change: change.withoutValues, removedAt: isGone ? change.index : nil))
+            let isForeground = new?.metadata?.finalizers.contains("foregroundDeletion") == true
+            removals.append(
+                Removal(
+                    node: old, change: change.withoutValues, isForeground: isForeground, removedAt: isGone ? change.index : nil))
         } else if isGone, let previous {
             removals[previous].removedAt = removals[previous].removedAt ?? change.index
         } else if let new, !new.isTerminating, old?.isTerminating != false {

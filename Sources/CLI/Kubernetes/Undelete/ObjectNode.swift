@@ -47,7 +47,7 @@ extension ObjectKey {
 /// Finds the objects that a reference names.
 struct ObjectIndex {
     private var byKey: [ObjectKey: Int] = [:]
-    private var byUID: [String: Int] = [:]
+    private var byUID: [String: (position: Int, namespace: String)] = [:]
     private var encryptedByName: [String: [ObjectKey]] = [:]
 
     init(_ nodes: [ObjectNode] = []) { for (position, node) in nodes.enumerated() { add(node, at: position) } }
@@ -56,7 +56,7 @@ struct ObjectIndex {
     mutating func add(_ node: ObjectNode, at position: Int) {
         byKey[node.key] = position
         if let uid = node.metadata?.uid {
-            byUID[uid] = position
+            byUID[uid] = (position, node.key.namespace)
         } else {
             encryptedByName[node.key.name, default: []].append(node.key)
         }
@@ -66,7 +66,8 @@ struct ObjectIndex {
 
     /// The UID of an encrypted owner cannot be read, so it is recognised by its name and by the stem of its kind.
     func position(of owner: ObjectMetadata.Owner, from dependent: ObjectKey) -> Int? {
-        if let position = byUID[owner.uid] { return position }
+        // An object in a namespace owns nothing outside it.
+        if let found = byUID[owner.uid] { return ["", dependent.namespace].contains(found.namespace) ? found.position : nil }
         return encryptedByName[owner.name]?.last {
             ["", dependent.namespace].contains($0.namespace) && $0.resource.hasPrefix(String(owner.kind.lowercased().dropLast()))
         }.flatMap { byKey[$0] }

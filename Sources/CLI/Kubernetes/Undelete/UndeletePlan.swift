@@ -29,6 +29,8 @@ package struct UndeletePlan {
         case needsNode(ObjectKey)
         /// Without this claim, Kubernetes would delete the volume and its storage.
         case needsClaim(ObjectKey)
+        /// Another namespace has the name of its own, and may belong to someone else.
+        case namespaceReplaced
 
         package var isWrite: Bool { self == .restore || self == .rescue || self == .adopt }
     }
@@ -43,8 +45,10 @@ package struct UndeletePlan {
         fileprivate let isRepeated: Bool
         /// The node of a scheduled Pod.
         let host: ObjectKey?
-        /// Whether the object was edited between the start of the deletion and its own removal.
-        let losesEdits: Bool
+        /// What the history shows to be doubtful about writing the object back.
+        fileprivate(set) var caveats: [String] = []
+        /// Whether the object is written after a pause, once the controllers have noticed all others.
+        package fileprivate(set) var isDelayed = false
 
         package var key: ObjectKey { node.key }
 
@@ -72,12 +76,13 @@ package struct UndeletePlan {
     package private(set) var items: [Item]
     package let order: WriteOrder
     private let index: ObjectIndex
-    private let restoresRepeated: Bool
+    private let isForced: Bool
 
     /// - Parameters:
     ///   - before: The states just before the deletion began. Later ones may show the work of finalizers.
-    ///   - restoresRepeated: Whether to restore objects that came back and were deleted again.
-    package init(_ deletion: Deletion, before: [ObjectKey: KeyState], restoresRepeated: Bool = false) {
+    ///   - isForced: Whether to restore objects that came back and were deleted again, and into a new namespace.
+    package init(_ deletion: Deletion, before: [ObjectKey: KeyState], isForced: Bool = false) {
+        let early = deletion.earlyDependents
         func item(_ key: ObjectKey, _ target: KeyState, _ change: KeyChange, isOrphan: Bool = false, isRepeated: Bool = false)
             -> Item
         {
@@ -87,10 +92,14 @@ package struct UndeletePlan {
             // In the first minute of a deletion, most changes are those of a status, which these two kinds do not have.
             let isLate = Int128(change.time) - Int128(deletion.root.change.time) > 60_000_000_000
             let isEdit = isLate || ["secrets", "configmaps"].contains(key.qualifiedResource)
+            var caveats = early.contains(key) ? ["it was deleted while its owner still existed, perhaps on purpose"] : []
+            if isEdit, change.before?.modified != target.modified {
+                caveats.append("it loses the changes made after the deletion began, which `kube history` shows")
+            }
             return Item(
                 node: ObjectNode(key, value: target.value), target: target, change: change, verdict: .restore, isOrphan: isOrphan,
                 isRepeated: isRepeated, host: host.flatMap { $0.isEmpty ? nil : ObjectKey(resource: "nodes", name: $0) },
-                losesEdits: isEdit && change.before?.modified != target.modified)
+                caveats: caveats)
         }
         let removed = deletion.removals.compactMap { removal in
             before[removal.node.key].map { item(removal.node.key, $0, removal.change, isRepeated: removal.isRepeated) }
@@ -98,11 +107,41 @@ package struct UndeletePlan {
         let orphans = deletion.orphans.compactMap { key, change in change.before.map { item(key, $0, change, isOrphan: true) } }
         items =
             removed.prefix(1) + (removed.dropFirst() + orphans).sorted { $0.change.key.lexicographicallyPrecedes($1.change.key) }
-        (order, index, self.restoresRepeated) = (WriteOrder(items.map(\.node)), ObjectIndex(items.map(\.node)), restoresRepeated)
+        (order, index, self.isForced) = (WriteOrder(items.map(\.node)), ObjectIndex(items.map(\.node)), isForced)
         let (lookup, nodes) = (index, items.map(\.node))
         for (position, node) in nodes.enumerated() where !node.owners.isEmpty && !items[position].isOrphan {
             guard case .protobuf = StoredValue(items[position].target.value) else { continue }
             items[position].defersOwners = lookup.owners(of: node).contains { !nodes[$0].owners.isEmpty }
+        }
+        // kube-apiserver deletes an old IPAddress that it notices before its Service.
+        for (position, node) in nodes.enumerated() where node.key.qualifiedResource == "ipaddresses" {
+            items[position].isDelayed = !lookup.owners(of: node).isEmpty
+        }
+        delayRollouts()
+    }
+
+    /// A Deployment that sees only one of its active ReplicaSets scales that one up fully. So they come first, as orphans.
+    private mutating func delayRollouts() {
+        var dependents: [Int: [Int]] = [:]
+        for (position, item) in items.enumerated() where !item.isOrphan {
+            for owner in index.owners(of: item.node) where items[owner].key.qualifiedResource == "deployments" {
+                dependents[owner, default: []].append(position)
+            }
+        }
+        for (owner, positions) in dependents {
+            let sets = positions.map { items[$0] }.filter { $0.key.qualifiedResource == "replicasets" }
+            let sizes = sets.compactMap { KubernetesObject($0.target.value)?.tree.member("spec", "replicas")?.scalarText }
+            guard sizes.count(where: { $0 != "0" }) > 1 else { continue }
+            let canDefer = positions.allSatisfy {
+                if case .protobuf = StoredValue(items[$0].target.value) { true } else { false }
+            }
+            // An operator would create a new Deployment during the pause.
+            if canDefer, items[owner].node.owners.isEmpty, items[owner].node.metadata != nil {
+                items[owner].isDelayed = true
+                for position in positions { items[position].defersOwners = true }
+            } else {
+                items[owner].caveats.append("its rollout was unfinished, and Kubernetes may scale the new ReplicaSet up fully")
+            }
         }
     }
 
@@ -118,7 +157,7 @@ package struct UndeletePlan {
             case .present, .regenerated, .staysOrphaned: false
             case .needsOwner: item.key == items[0].key
             case .restore, .rescue, .adopt, .replaced, .deletedAgain, .needsContainer, .addressTaken, .stopping, .needsNode,
-                .needsClaim:
+                .needsClaim, .namespaceReplaced:
                 true
             }
         }
@@ -150,15 +189,16 @@ package struct UndeletePlan {
     }
 
     private func ownVerdict(_ item: Item, _ cluster: ClusterState) -> Verdict {
-        let isDeletedAgain = cluster.written.contains(item.key) || item.isRepeated && !restoresRepeated
+        let isDeletedAgain = cluster.written.contains(item.key) || item.isRepeated && !isForced
         guard let state = cluster.states[item.key] else {
             if item.isOrphan { return isDeletedAgain ? .deletedAgain : .staysOrphaned }
             if let host = item.host, index[host] == nil, cluster.states[host] == nil { return .needsNode(host) }
             guard isDeletedAgain else { return .restore }
-            // A controller that notices a Service before its slice makes a second one, and then deletes either. Likewise
-            // kube-apiserver deletes an IPAddress that it notices before its Service, and creates it again.
+            // A controller that notices a Service before its slice makes a second one, and then deletes either.
             let isSlice = item.key.qualifiedResource == "endpointslices" && item.node.owners.contains { $0.kind == "Service" }
-            return isSlice || item.key.resource == "ipaddresses" && item.node.service != nil ? .regenerated : .deletedAgain
+            // Another Service may have had the address for a while.
+            let isFreeAddress = item.isDelayed && item.node.service != nil && !cluster.written.contains(item.key)
+            return isSlice ? .regenerated : isFreeAddress ? .restore : .deletedAgain
         }
         if state.value == item.target.value { return .present }
         let current = ObjectNode(item.key, value: state.value)
@@ -185,6 +225,11 @@ package struct UndeletePlan {
         for container in item.key.containers
         where index[container].map(isBack) != true && !cluster.activeContainers.contains(container) {
             return .needsContainer(container)
+        }
+        if !isForced,
+            index.containers(of: item.node).contains(where: { items[$0].key.isNamespace && items[$0].verdict == .replaced })
+        {
+            return .namespaceReplaced
         }
         let absent = item.node.owners.filter { owner in
             guard let position = index.position(of: owner, from: item.key) else { return cluster.lacks(owner, of: item.key) }
