@@ -61,7 +61,7 @@ extension UndeletePlan.Item {
         case .needsContainer(let container): ("conflict", "first undelete \(container.argumentText)")
         case .needsOwner(let owner): ("skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
         case .namespaceReplaced:
-            ("conflict", "its namespace was created anew, perhaps for someone else; --force restores it there")
+            ("conflict", "its namespace was created again, perhaps for someone else; --force restores it there")
         case .stopping: ("conflict", "its kubelet is stopping it, which cannot be cancelled; repeat this once it is gone")
         case .needsNode(let node): ("conflict", "its node \(node.name) is gone; apply `kube get` without the nodeName")
         case .needsClaim(let claim):

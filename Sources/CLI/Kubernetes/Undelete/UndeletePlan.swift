@@ -45,7 +45,7 @@ package struct UndeletePlan {
         fileprivate let isRepeated: Bool
         /// The node of a scheduled Pod.
         let host: ObjectKey?
-        /// What the history shows to be doubtful about writing the object back.
+        /// The warnings that follow from the history alone.
         fileprivate(set) var caveats: [String] = []
         /// Whether the object is written after a pause, once the controllers have noticed all others.
         package fileprivate(set) var isDelayed = false
