@@ -17,6 +17,7 @@ import TLS
 /// Follows a running etcd into a data directory. See "The recorder" in docs/architecture/history.md. Confined to one thread.
 package final class ClusterRecorder {
     private static let second = HistorySettings.second
+    private static let maxWatches = 64
     /// The interval of kube-apiserver's compactions.
     private static let compactionInterval = Int64(Failpoint.limit("ETCLITE_RECORDER_COMPACTION_SECONDS", otherwise: 300)) * second
 
@@ -30,6 +31,8 @@ package final class ClusterRecorder {
     private var needsListing = false
     private var mismatches = Mismatches()
     private var hasFollowed = false
+    /// Set when several watches have gained nothing over one.
+    private var nextCatchUp = Int64.min
     private var compactedAt = WallClock.monotonic
     /// The pause after a failure on a reachable member, where each attempt may read all keys.
     private var backoff: Int64 = 0
@@ -188,16 +191,57 @@ package final class ClusterRecorder {
     // MARK: Watching
 
     private func follow(_ source: EtcdSource, into store: RecordingStore) throws {
+        let first = store.revision
+        try catchUp(with: source, into: store)
+        if store.revision > first { report("caught up from revision \(first) to \(store.revision)") }
         while !isStopping() {
             do { try watch(source, into: store, inFragments: false) } catch RecorderError.needsFragments {
                 try watch(source, into: store, inFragments: true)
             }
+            try catchUp(with: source, into: store)
         }
     }
 
-    /// A watch in fragments returns once it has caught up.
+    /// etcd reads the whole backlog of a lagging watch for each batch that it sends, so one watch may never catch up with a busy
+    /// cluster. Several watches share that read.
+    private func catchUp(with source: EtcdSource, into store: RecordingStore) throws {
+        var width = 4
+        while !isStopping() {
+            let (head, first) = (try source.head().revision, store.revision)
+            let count = min(width, Int((head - first) / EtcdSource.batchRevisions))
+            guard count >= 2 else { return }
+            status.noteSource(revision: head)
+            let batches = try source.readBatches(from: first + 1, count: count)
+            for batch in batches {
+                let response = try Etcdserverpb_WatchResponse(serializedBytes: batch)
+                // Another server may send batches of another length.
+                guard response.events.first?.kv.modRevision == store.revision + 1, !response.fragment else { break }
+                var open: RevisionBuilder?
+                try record(response, from: source, continuing: &open, into: store)
+            }
+            try compactIfDue(store, checkingWith: source)
+            try commit(store)
+            guard store.revision - first > EtcdSource.batchRevisions, let largest = batches.map(\.count).max() else {
+                nextCatchUp = WallClock.monotonic + 10 * Self.second
+                return
+            }
+            width = min(Self.maxWatches, EtcdSource.maxBatchesBytes / largest)
+        }
+    }
+
+    private func compactIfDue(_ store: RecordingStore, checkingWith source: EtcdSource) throws {
+        guard WallClock.monotonic - compactedAt >= Self.compactionInterval else { return }
+        compactedAt = WallClock.monotonic
+        try store.compact()
+        // A lost deletion is the one difference that no later event has to reveal.
+        if let count = try source.countKeys(at: store.revision), try count != store.keyCount() {
+            throw RecorderError.interrupted("the cluster has another number of keys than the recording")
+        }
+    }
+
+    /// Returns when etcd sends too slowly. A watch in fragments also returns once it has caught up.
     private func watch(_ source: EtcdSource, into store: RecordingStore, inFragments: Bool) throws {
-        let (feed, start) = (WatchFeed(), WallClock.monotonic)
+        let (feed, start, first) = (WatchFeed(), WallClock.monotonic, store.revision)
         let tasks = feed.start(source, from: store.revision + 1, inFragments: inFragments, status: status)
         defer { for task in tasks { task.cancel() } }
         var (open, heardAt) = (RevisionBuilder?.none, start)
@@ -216,14 +260,10 @@ package final class ClusterRecorder {
                 backoff = 0
                 if inFragments, message == nil, open == nil, status.sourceRevision <= store.revision { return }
             }
-            if now - compactedAt >= Self.compactionInterval {
-                compactedAt = now
-                try store.compact()
-                // A lost deletion is the one difference that no later event has to reveal.
-                if let count = try source.countKeys(at: store.revision), try count != store.keyCount() {
-                    throw RecorderError.interrupted("the cluster has another number of keys than the recording")
-                }
-            }
+            let isStarved =
+                message == nil && open == nil && status.sourceRevision - store.revision > 2 * EtcdSource.batchRevisions
+            if isStarved, store.revision > first, now >= nextCatchUp { return }
+            try compactIfDue(store, checkingWith: source)
             if store.isCommitDue { try commit(store) } else if message == nil { usleep(20_000) }
         }
     }

@@ -21,8 +21,12 @@ final class EtcdSource: Sendable {
 
     /// Leaves the counters room to grow.
     static let validRevisions: Range<Int64> = 1..<Int64.max / 4
+    /// The revisions in one response to a watch that lags: `watchBatchMaxRevs` in etcd's mvcc/watchable_store.go.
+    static let batchRevisions: Int64 = 1000
+    static let maxBatchesBytes = 24 << 20
     /// As a key, the first one; as the end of a range, no bound.
     private static let zero = Data([0])
+    private static let watchMethod = "Watch/Watch"
     private static let maxMessageBytes = 32 << 20
     /// Decoded events take several times as much memory.
     private static let maxWholeBytes = Failpoint.limit("ETCLITE_RECORDER_WHOLE_BYTES", otherwise: 8 << 20)
@@ -106,16 +110,40 @@ final class EtcdSource: Sendable {
     ///
     /// - Parameter inFragments: A last resort: etcd's time for a fragment is quadratic in its events, 28 s for 100,000 deletions.
     func watch(from revision: Int64, inFragments: Bool, _ consume: ([UInt8]) async throws -> Void) async throws {
-        var request = Etcdserverpb_WatchRequest()
-        request.createRequest = .with {
-            ($0.key, $0.rangeEnd, $0.startRevision, $0.fragment) = (Self.zero, Self.zero, revision, inFragments)
-        }
         do {
-            try await send("Watch/Watch", request, seconds: nil) { message in
+            try await send(Self.watchMethod, [Self.watchRequest(from: revision, inFragments: inFragments)], seconds: nil) {
+                message in
                 guard inFragments || message.count <= Self.maxWholeBytes else { throw RecorderError.needsFragments }
                 try await consume(message)
+                return true
             }
         } catch GRPCClient.Failure.invalidResponse where !inFragments { throw RecorderError.needsFragments }
+    }
+
+    /// Returns the first encoded responses of up to `count` watches that start `batchRevisions` apart, in order.
+    ///
+    /// It returns fewer after any problem, which the ordinary watch then meets and handles.
+    func readBatches(from revision: Int64, count: Int) throws -> [[UInt8]] {
+        try wait {
+            var starts = (0..<count).map { revision + Int64($0) * Self.batchRevisions }
+            var batches: [Int64: [UInt8]] = [:]
+            try? await self.send(Self.watchMethod, starts.map { Self.watchRequest(from: $0) }, seconds: 30) { message in
+                guard message.count <= Self.maxWholeBytes else { return false }
+                let response = try Etcdserverpb_WatchResponse(serializedBytes: message)
+                if let start = response.events.first?.kv.modRevision, starts.contains(start) { batches[start] = message }
+                while batches.values.map(\.count).reduce(0, +) > Self.maxBatchesBytes { batches[starts.removeLast()] = nil }
+                return !response.canceled && batches.count < starts.count
+            }
+            return starts.prefix { batches[$0] != nil }.compactMap { batches[$0] }
+        }
+    }
+
+    private static func watchRequest(from revision: Int64, inFragments: Bool = false) -> Etcdserverpb_WatchRequest {
+        var request = Etcdserverpb_WatchRequest()
+        request.createRequest = .with {
+            ($0.key, $0.rangeEnd, $0.startRevision, $0.fragment) = (zero, zero, revision, inFragments)
+        }
+        return request
     }
 
     /// Throws unless all responses come from one cluster, which a load balancer does not ensure.
@@ -173,25 +201,28 @@ final class EtcdSource: Sendable {
 
     private func call<Response: Message>(_ method: String, _ request: some Message, seconds: Int) async throws -> Response {
         var response: Response?
-        try await send(method, request, seconds: seconds) { response = try Response(serializedBytes: $0) }
+        try await send(method, [request], seconds: seconds) {
+            response = try Response(serializedBytes: $0)
+            return true
+        }
         guard let response else { throw GRPCClient.Failure.invalidResponse }
         return response
     }
 
-    /// - Parameter seconds: Nil for a stream.
-    private func send(_ method: String, _ request: some Message, seconds: Int?, _ consume: ([UInt8]) async throws -> Void)
+    /// Passes on the responses until `consume` returns false.
+    private func send(_ method: String, _ requests: [some Message], seconds: Int?, _ consume: ([UInt8]) async throws -> Bool)
         async throws
     {
+        let isStream = method == Self.watchMethod
         var metadata: HTTPClientHeaders = ["user-agent": "etcliteutl", "hasleader": "true"]
         // etcd rejects a login with an expired token. Clearing it instead would fail the concurrent calls.
         if method != "Auth/Authenticate", let token = token.withLock({ $0 }) { metadata.append("token", token) }
         try await grpc.call(
-            url.with(target: "/etcdserverpb." + method), metadata: metadata, messages: [request.serializedBytes()],
-            halfCloses: seconds != nil, deadlines: HTTPClientDeadlines(connect: .seconds(5), total: seconds.map { .seconds($0) })
+            url.with(target: "/etcdserverpb." + method), metadata: metadata, messages: requests.map { try $0.serializedBytes() },
+            halfCloses: !isStream, deadlines: HTTPClientDeadlines(connect: .seconds(5), total: seconds.map { .seconds($0) })
         ) {
-            try Self.requireFields(in: $0, atMost: seconds == nil ? Self.maxEvents : 2 * Int(Self.maxPageKeys))
-            try await consume($0)
-            return true
+            try Self.requireFields(in: $0, atMost: isStream ? Self.maxEvents : 2 * Int(Self.maxPageKeys))
+            return try await consume($0)
         }
     }
 

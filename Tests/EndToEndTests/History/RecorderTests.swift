@@ -138,6 +138,24 @@ final class RecorderTests {
         try tool("check", directory)
     }
 
+    @Test("A backlog is read with several watches, and no revision is lost at their seams")
+    func backlogIsReadWithSeveralWatches() throws {
+        try startEtcd()
+        try write(put("first"))
+        try record()
+        try catchUp()
+        recorder?.kill()
+        let port = etcd.port
+        DispatchQueue.concurrentPerform(iterations: 3100) { number in
+            _ = try? V3JSONClient(port: port).call("kv/put", ["key": V3JSONClient.base64("k\(number % 7)"), "value": "dg=="])
+        }
+        try record()
+        try awaitLog("caught up from revision 2 to 3002")
+        try catchUp()
+        for revision: Int64 in [1003, 2003, 3102] { #expect(try recordedKeys(at: revision) == etcdKeys(at: revision)) }
+        #expect(metric("gaps_total") == 0 && !log.contains("again"), "\(log)")
+    }
+
     @Test("Revisions in several fragments are recorded whole, and delete no other key")
     func fragmentedRevisionsAreRecordedWhole() throws {
         // etcd's fragments are 512 KiB larger than this.
