@@ -299,7 +299,7 @@ let targets: [Target] = [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
             "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "etclite",
         ] + nio,
-        exclude: ["Clients", "Upgrade/prerelease.tar.gz"]),
+        exclude: ["Clients"]),
     .target(
         name: "FuzzTargets",
         dependencies: [

@@ -7,7 +7,7 @@ struct V2AuthCodecTests {
     private static func name(_ text: String) -> AuthName { AuthName(text.utf8) }
 
     private static let commands: [V2AuthCommand] = [
-        .createUser(User(name: name("u\n\\x y"), password: name("$scrypt$ln=14$a\\b"), roles: [name("a\nb"), name("")])),
+        .createUser(User(name: name("u\n\\x y"), password: name("$2a$10$a\\b"), roles: [name("a\nb"), name("")])),
         .createUser(User(name: name("u"), password: name("h"))),
         .createUser(User(name: name("u"), password: name("h"), roles: [])),
         .setUser(name: name("/a/b"), password: nil), .setUser(name: name("u"), password: name("h")),

@@ -8,7 +8,7 @@ struct V3AuthCodecTests {
     private static func name(_ text: String) -> AuthName { AuthName(text.utf8) }
 
     private static let commands: [V3AuthCommand] = [
-        .addUser(name("u\n\\x y"), password: name("$scrypt$ln=14$a\\b")), .addUser(name("/"), password: nil),
+        .addUser(name("u\n\\x y"), password: name("$2a$10$a\\b")), .addUser(name("/"), password: nil),
         .addUser([], password: []),
         .changePassword(name("h"), of: name("u")), .deleteUser(name("u")), .grantRole(name("r\n"), to: name("u")),
         .revokeRole(name("r"), from: name("u")), .addRole(name("r")), .deleteRole(name("r")), .enable, .disable,

@@ -11,7 +11,7 @@ struct InspectCommandTests {
         let outcome = try await StubServer.run(respond: { _, _ in .json(404, "404 page not found") }) { server in
             await etcdctl3(["--endpoints", server.url] + words)
         }
-        #expect(outcome.status == 1 && outcome.err.contains("it is etcd, or an older etclite"), "\(outcome)")
+        #expect(outcome.status == 1 && outcome.err.contains("it is probably etcd"), "\(outcome)")
     }
 
     @Test func globalOptionsOfAPI2AreTranslatedUpToTheOperands() {

@@ -71,15 +71,6 @@ package struct Restore: Sendable {
     }
 
     private func build(from source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
-        if PrereleaseBackup.isConvertible(source) {
-            let converted = builder.scratch + "/converted.db"
-            let notices = try mappingStorageErrors { () throws(StorageError) in
-                try PrereleaseBackup.convert(source, to: converted)
-            }
-            var report = try restore(converted, with: builder)
-            report.notices = notices
-            return report
-        }
         guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
         let backup = builder.scratch + "/imported.db"
         let (outcome, owner) = try mappingStorageErrors { () throws(StorageError) in

@@ -23,7 +23,9 @@ package enum Migrator {
         package var description: String {
             switch self {
             case .sqlite(let error): return error.description
-            case .older(let file, let found): return "\(file): schema number \(found) is not valid for this kind of file"
+            case .older(let file, let found):
+                return "\(file) has an unknown format: schema number \(found) is not valid for this kind of file; "
+                    + "check the path, or use the program that wrote it"
             case .newer(let file, let found, let known):
                 return "\(file): its schema is number \(found), but this version supports only up to \(known); "
                     + "use the version that wrote it, or a newer one"

@@ -35,8 +35,6 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     package init(_ error: Migrator.MigrationError) {
         switch error {
         case .sqlite(let error): self.init(error)
-        case .older(let file, let found) where Schema.prereleaseNumbers.contains(found):
-            self = StorageError.prereleaseFormat(of: file)
         case .newer, .older: self = .rejected(error.description)
         }
     }
@@ -69,13 +67,6 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         case .corrupted(let file, let location, let reason): "\(file) is corrupt at \(location): \(reason)"
         case .failed(let text): text
         }
-    }
-
-    package static func prereleaseFormat(of path: String) -> StorageError {
-        .rejected(
-            "\(path) has the format of a pre-release build, and was left unchanged. This version reads only a backup that the "
-                + "last such build has made with `etcliteutl backup`. With that backup, run: etcliteutl restore BACKUP --data-dir NEW"
-        )
     }
 }
 

@@ -102,7 +102,7 @@ struct SettingsTests {
         try cluster.start()
         let follower = cluster.followers(of: try cluster.leader(within: 120))[0]
         let client = V3JSONClient(port: follower.port, timeoutSeconds: 180)
-        // More operations than earlier versions could decode, in a body above the limit of v2 requests.
+        // Many operations, in a body above the limit of v2 requests.
         let compares = Array(repeating: ["key": "aw==", "target": "VERSION"], count: 70_000)
         let put = ["key": "aw==", "value": String(repeating: "AAAA", count: 2_500_000)]
         let response = try client.call("kv/txn", ["compare": compares, "success": [["requestPut": put]]])

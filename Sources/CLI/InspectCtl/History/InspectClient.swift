@@ -74,10 +74,10 @@ struct InspectClient: Sendable {
                 "permission denied: the keys of this API are closed while only the other API has authentication on; "
                     + "turn it on in both, or start the members with --open-v2-keys or --open-v3-keys")
         case 200, 404, 405:
-            let v2 = path.hasPrefix(Inspect.pathPrefix + "v2/") ? ", and do not turn off --enable-v2" : ""
+            let v2 = path.hasPrefix(Inspect.pathPrefix + "v2/") ? " that has --enable-v2 on" : ""
             return Inspect.Failure(
                 .unavailable,
-                "the server does not support this command: it is etcd, or an older etclite; upgrade it to this version of etclite\(v2)"
+                "the server does not support this command, so it is probably etcd; name an etclite member\(v2)"
                     + (path.hasPrefix(Inspect.pathPrefix + "v3/") ? ". revert and kube also work with --source" : "")
             )
         default:

@@ -155,7 +155,6 @@ final class ReadableTables {
     private static func requireKnownSchema(_ walker: BTreeWalker, _ root: UInt32, _ path: String) throws(StorageError) {
         var version = 0
         try walker.walk(root) { version = max(version, Int($0?.first?.integer ?? 0)) }
-        if Schema.prereleaseNumbers.contains(version) { throw StorageError.prereleaseFormat(of: path) }
         let known = Schema.state.last?.number ?? 0
         guard version == 0 || Schema.state.contains(where: { $0.number == version }) else {
             throw .rejected(

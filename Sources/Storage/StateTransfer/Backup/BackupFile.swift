@@ -118,9 +118,7 @@ package enum BackupFile {
     {
         try FileOperations.requireFile(path, followLinks: true)
         guard let connection = try ManifestDatabase.open(path, cancellation) else {
-            if Schema.prereleaseNumbers.contains(PrereleaseBackup.schema(of: path) ?? 0) {
-                throw StorageError.prereleaseFormat(of: path)
-            }
+            try Schema.requireKnownNumber(of: path, Schema.state)
             throw .rejected("\(path) is not an etclite backup: it has no table backup with the expected definition")
         }
         return connection

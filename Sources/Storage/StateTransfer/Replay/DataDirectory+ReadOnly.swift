@@ -12,13 +12,10 @@ extension DataDirectory {
         return (FileOperations.size(file + "-wal") ?? 0) == 0 ? .immutable : .reader
     }
 
-    /// Rejects the directory of a pre-release build without writing to it, so that that build can still open it.
-    ///
-    /// Reading a WAL would change its `-shm` file, so only the main files are read. Whatever is wrong with them otherwise is reported
-    /// when they are opened.
+    /// Rejects a directory of an unknown format without writing to it, so that the program that wrote it can still open it.
     package func requireSupportedFormat() throws(StorageError) {
-        let number = PrereleaseBackup.schema(of: log) ?? PrereleaseBackup.schema(of: stateDatabase)
-        if let number, Schema.prereleaseNumbers.contains(number) { throw StorageError.prereleaseFormat(of: path) }
+        if try Schema.requireKnownNumber(of: log, Schema.log) { return }
+        try Schema.requireKnownNumber(of: stateDatabase, Schema.state)
     }
 
     /// Opens a file read-only, starts a read transaction, and verifies the schema.
