@@ -8,6 +8,8 @@ final class EncryptedMember {
     let certificates: String
     let port: UInt16
     let peerPort: UInt16
+    /// Advertised in place of `peerPort`.
+    var proxyPort: UInt16?
     var initialCluster = ""
     var flags: [String]
     private let program: String
@@ -25,7 +27,7 @@ final class EncryptedMember {
     }
 
     var url: String { "https://127.0.0.1:\(port)" }
-    var peerURL: String { "https://127.0.0.1:\(peerPort)" }
+    var peerURL: String { "https://127.0.0.1:\(proxyPort ?? peerPort)" }
     var log: String { child?.text ?? "" }
 
     func trust(_ authorities: TestAuthority...) throws {
@@ -49,7 +51,7 @@ final class EncryptedMember {
             [
                 "--name", name, "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls", url,
                 "--listen-peer-urls",
-                peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", initialCluster,
+                "https://127.0.0.1:\(peerPort)", "--initial-advertise-peer-urls", peerURL, "--initial-cluster", initialCluster,
             ] + flags, output: directory + ".log")
     }
 

@@ -27,6 +27,9 @@ final class FaultNetwork: Sendable {
         var targets: [String: UInt16] = [:]
     }
 
+    /// Stands for every dialer whose handshake cannot be read, as with TLS.
+    static let unidentified = "?"
+
     private let state = Mutex(State())
     private let listeners = Mutex<[SharedSocket]>([])
     private let connections = Mutex<[ObjectIdentifier: ProxiedConnection]>([:])
@@ -99,7 +102,7 @@ final class FaultNetwork: Sendable {
     }
 
     private func name(of connection: ProxiedConnection) -> String? {
-        guard let id = connection.dialerID else { return nil }
+        guard let id = connection.dialerID else { return Self.unidentified }
         return state.withLock { $0.names[id] }
     }
 
