@@ -297,7 +297,8 @@ let targets: [Target] = [
         "EndToEndTests",
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
-            "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport", "etclite", protobuf,
+            "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport", "etclite",
+            protobuf,
         ] + nio,
         exclude: ["Clients"]),
     .target(

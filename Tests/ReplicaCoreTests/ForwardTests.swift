@@ -349,7 +349,7 @@ struct ForwardTests {
             change { $0.value += Array("\nweight 3".utf8) },
         ]
         for payload in undecodable { #expect(CommandCodec.decode(payload) == nil && MembershipCodec.decode(payload) == nil) }
-        // An older version accepts these paths from its clients.
+        // These paths decode, but exceed the limits of a key.
         let long = [
             keys { $0.path = Array(String(repeating: "/a", count: 20_000).utf8) },
             keys { $0.path = Array("/".utf8) + [UInt8](repeating: 97, count: 5000) },

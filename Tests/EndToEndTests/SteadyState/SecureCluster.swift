@@ -78,7 +78,9 @@ final class SecureCluster {
     private func enableAuthentication() throws {
         let user = SecureClient.user
         let common = ["user add root:root", "user add \(user):\(user)", "role add app"]
-        let v3 = ["user grant-role root root", "role grant-permission app readwrite /app/ --prefix", "user grant-role \(user) app"]
+        let v3 = [
+            "user grant-role root root", "role grant-permission app readwrite /app/ --prefix", "user grant-role \(user) app",
+        ]
         let v2 = ["role grant app --path /app/* --readwrite", "user grant \(user) --roles app"]
         for command in common + v3 + ["auth enable"] { try control(command) }
         for command in common + v2 + ["auth enable"] { try control("--username root:root " + command, api: 2) }
@@ -87,7 +89,8 @@ final class SecureCluster {
     private func control(_ command: String, api: Int = 3) throws {
         let names = api == 2 ? ["--ca-file", "--cert-file", "--key-file"] : ["--cacert", "--cert", "--key"]
         let tls = zip(names, ["ca", "member", "member-key"]).map { "\($0)=\(survivor.certificates)/\($1).pem" }
-        let options = api == 2 ? ["--no-sync", "--timeout=50s", "--total-timeout=50s"] : ["--dial-timeout=50s", "--command-timeout=50s"]
+        let options =
+            api == 2 ? ["--no-sync", "--timeout=50s", "--total-timeout=50s"] : ["--dial-timeout=50s", "--command-timeout=50s"]
         let run = try Run(
             Program.client, ["--endpoints", survivor.url] + tls + options + command.components(separatedBy: " "),
             environment: ["ETCDCTL_API": "\(api)"])

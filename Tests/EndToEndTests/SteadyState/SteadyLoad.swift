@@ -69,7 +69,9 @@ final class SteadyLoad: Sendable {
     /// The keys whose version in the listing is not the number of their acknowledged writes.
     func wrongKeys(in listing: [Mvccpb_KeyValue]) -> [String] {
         let found = Dictionary(uniqueKeysWithValues: listing.map { ($0.key, $0.version) })
-        return state.withLock { $0.versions }.filter { !$1.allows(found[$0] ?? 0) }.keys.map { String(decoding: $0, as: UTF8.self) }
+        return state.withLock { $0.versions }.filter { !$1.allows(found[$0] ?? 0) }.keys.map {
+            String(decoding: $0, as: UTF8.self)
+        }
     }
 
     private func run(_ worker: Worker, _ client: SecureClient) async {
@@ -131,7 +133,9 @@ final class SteadyLoad: Sendable {
                 throw Failure("the watch was cancelled: \(response.cancelReason)")
             }
             for event in response.events {
-                if event.kv.modRevision != last + 1 { report("\(worker.member) sent revision \(event.kv.modRevision) after \(last)") }
+                if event.kv.modRevision != last + 1 {
+                    report("\(worker.member) sent revision \(event.kv.modRevision) after \(last)")
+                }
                 last = event.kv.modRevision
             }
             if !response.events.isEmpty { succeed(worker, count: response.events.count) }

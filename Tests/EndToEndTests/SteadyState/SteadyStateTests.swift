@@ -47,7 +47,8 @@ struct SteadyStateTests {
     /// Alternates faults with calm periods, in which it samples the survivor's process and all directories.
     private func injectFaults(_ cluster: SecureCluster, _ load: SteadyLoad) throws -> [ResourceSeries] {
         var generator = SeededGenerator(seed: Self.environment["ETCLITE_SEED"].flatMap { UInt64($0) } ?? 1)
-        var series: [ResourceSeries] = [.memory, .descriptors, .threads, .disk("archive")] + cluster.members.map { .disk($0.name) }
+        var series: [ResourceSeries] =
+            [.memory, .descriptors, .threads, .disk("archive")] + cluster.members.map { .disk($0.name) }
         var faults: [SecureCluster.Fault] = []
         let (start, calmSeconds) = (monotonicSeconds, min(max(Int(Self.seconds / 60), 8), 25))
         try requireService(cluster, load, after: "the start")
@@ -77,7 +78,8 @@ struct SteadyStateTests {
     private func bytes(below path: String) -> Int {
         var status = stat()
         guard lstat(path, &status) == 0 else { return 0 }
-        return status.st_mode & S_IFMT == S_IFDIR ? Files.names(path).reduce(0) { $0 + bytes(below: path + "/" + $1) } : status.st_size
+        return status.st_mode & S_IFMT == S_IFDIR
+            ? Files.names(path).reduce(0) { $0 + bytes(below: path + "/" + $1) } : status.st_size
     }
 
     /// Waits until every client of every member has had another success.
@@ -102,7 +104,8 @@ struct SteadyStateTests {
         let restored = try cluster.makeMember("restored")
         try offline("verify", cluster.archive)
         try offline(
-            "restore", "--archive", cluster.archive, "--data-dir", restored.directory, "--bump-revision=0", "--name", restored.name,
+            "restore", "--archive", cluster.archive, "--data-dir", restored.directory, "--bump-revision=0", "--name",
+            restored.name,
             "--initial-advertise-peer-urls", restored.peerURL)
         let hashes = try (cluster.members + [restored]).map { member in
             try offline("check", member.directory)
