@@ -297,9 +297,10 @@ let targets: [Target] = [
         "EndToEndTests",
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
-            "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "etclite",
+            "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport", "etclite",
+            protobuf,
         ] + nio,
-        exclude: ["Clients", "Upgrade/prerelease.tar.gz"]),
+        exclude: ["Clients"]),
     .target(
         name: "FuzzTargets",
         dependencies: [
