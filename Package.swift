@@ -127,7 +127,8 @@ let targets: [Target] = [
         "Net/Discovery",
         ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec", protobuf]),
     module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
-    module("Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Codec", logging, deque] + nio + nioTLS),
+    module(
+        "Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque] + nio + nioTLS),
     module(
         "Server/APICommon",
         [
@@ -148,7 +149,7 @@ let targets: [Target] = [
         "Server/ClientAPI",
         [
             "APICommon", "Auth", "Background", "Codec", "GRPCTransport", "GoCompat", "HTTPTransport", "History", "InspectProto",
-            "MVCC", "ReplicaCore", "ReplicaRuntime", "V2API", "V2Store", "V3API",
+            "MVCC", "Members", "ReplicaCore", "ReplicaRuntime", "V2API", "V2Store", "V3API",
         ] + nio),
     .systemLibrary(name: "CYAML", path: "Sources/Server/CYAML", providers: [.apt(["libyaml-dev"])]),
     module(

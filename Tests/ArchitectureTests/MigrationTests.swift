@@ -17,13 +17,39 @@ struct MigrationTests {
         #expect(list.matches(of: /"([^"]*)"/).map { String($0.output.1) } == files)
 
         let catalogue = try SourceTree.text("migrations/Migrations.swift")
-        let lines = catalogue.matches(of: /File\(number: (\d+), title: "([^"]*)", sql: text\(PackageResources\._(\w+)_sql\)\)/)
+        let lines = catalogue.matches(
+            of: /File\(number: (\d+), format: \d+, title: "([^"]*)", sql: text\(PackageResources\._(\w+)_sql\)\)/)
         // The generated identifier has an underscore in place of the leading digit.
         let named = lines.map { (Int($0.output.1) ?? 0, String($0.output.3), String($0.output.2)) }.sorted { $0.0 < $1.0 }
         #expect(named.map(\.0) == Array(17..<17 + files.count))
         #expect(named.map { "0" + $0.1 } == files)
         let titles = files.map { String($0.dropFirst(5)).split(separator: "_").joined(separator: " ") }
         #expect(named.map(\.2) == titles)
+    }
+
+    @Test("Every format has a migration of tree.db, whose schema number records it")
+    func everyFormatMigratesTheStateDatabase() throws {
+        let source = try SourceTree.text("Sources/Core/Members/FormatVersion.swift")
+        let latest = try #require(source.firstMatch(of: /let latest = (\d+)/).flatMap { Int($0.output.1) })
+        let lines = try SourceTree.text("migrations/Migrations.swift").matches(of: /format: (\d+), title: "tree/)
+        let formats = lines.compactMap { Int($0.output.1) }
+        #expect(formats == formats.sorted() && Set(formats) == Set(1...latest))
+    }
+
+    @Test("The patch from which the upgrade test builds its second program still applies")
+    func nextReleasePatchApplies() throws {
+        let files = try SourceTree.text("tools/release-tests/next-release.patch").split(separator: "\n--- a/").dropFirst()
+        #expect(!files.isEmpty)
+        for file in files {
+            let path = String(file.prefix { $0 != "\n" })
+            let source = try SourceTree.text(path)
+            for hunk in file.split(separator: "\n@@").dropFirst() {
+                let lines = hunk.split(separator: "\n", omittingEmptySubsequences: false).dropFirst()
+                let original = lines.filter { $0.first != "+" }.map { String($0.dropFirst()) }.joined(separator: "\n")
+                let isFound = source.contains(original)
+                #expect(isFound, "\(path) no longer has:\n\(original)")
+            }
+        }
     }
 
     @Test("Each migration is listed for the database that its name gives")

@@ -126,7 +126,7 @@ struct AccessMatrixTests {
         case .members: verb == .get ? .v2Info : .administration
         case .authEnable: verb == .get ? .everyone : .v2Users
         case .authUsers, .authRoles, .authUser, .authRole: .v2Users
-        case .localLog, .backup, .traffic: .administration
+        case .localLog, .backup, .traffic, .upgrade: .administration
         case .forget: .v3Users
         case .inspect(_, let space): space == .v2 ? .v2Keys : .v3Keys
         case .version, .health, .metrics, .checks, .debugVariables, .authInvalid, .v3: .everyone

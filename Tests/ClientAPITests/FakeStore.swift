@@ -223,6 +223,9 @@ extension FakeReplica: MaintenanceBackend {
         completion(.done(member))
     }
 
+    func upgradeStatus(completion: @escaping (UpgradeStatus) -> Void) { completion(UpgradeStatus(format: 1, members: [])) }
+    func finalizeUpgrade(to format: Int, completion: @escaping (MemberChangeResult) -> Void) { completion(.done(nil)) }
+
     func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {
         guard let existing = members.first(where: { $0.id == member }) else { return completion(.unknown) }
         completion(existing.isLearner ? .notInSync : .notALearner)

@@ -27,6 +27,7 @@ struct MembershipCodecTests {
             (.update(id, peerURLs: ["http://j:1"]), 3, "/8e9e05c52164694d", "peer http://j:1"),
             (.publish(id, name: "n", clientURLs: ["http://h:2379"]), 4, "/8e9e05c52164694d", "name n\nclient http://h:2379"),
             (.clusterVersion("3.4.0"), 5, "", "version 3.4.0"),
+            (.format(2), 7, "", "version 2"),
         ])
     func encodingMatchesGoldenText(change: MembershipChange, operation: UInt8, path: String, text: String) {
         let payload = Self.encode(change)

@@ -91,6 +91,7 @@ private enum HTTP1 {
         case "/v2/members": return [("PUT", "/ce2a822cea30bfca", v2Bodies[4].body)]
         case "/v2/auth/roles": return [("PUT", "/r", v2Bodies[0].body)]
         case "/etclite/forget": return [("POST", "", "{}")]
+        case "/etclite/upgrade": return [("POST", "", #"{"format":1}"#)]
         case "/config/local/log": return [("PUT", "", v2Bodies[5].body)]
         case "/v3/", "/v3beta/", "/v3alpha/": return [("POST", "kv/range", ExampleCall.all[0].json)]
         case _ where path.hasPrefix("/etclite/inspect/"):

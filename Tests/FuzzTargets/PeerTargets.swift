@@ -65,7 +65,8 @@ extension FuzzedPort {
         let handlers = PeerHandlers(
             accept: { _ in nil }, received: { _, _ in }, event: { _ in }, log: { _ = "\($0)" },
             snapshotOffered: { _, _ in nil }, snapshotReceived: { _, _, _, reply in reply(nil) })
-        let identity = PeerIdentity(cluster: MemberID(9), member: MemberID(1), serverVersion: "3.5.0", minimumVersion: "3.0.0")
+        let identity = PeerIdentity(
+            cluster: MemberID(9), member: MemberID(1), program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
         let links = PeerLinks(loop: loop, identity: identity, transferDirectory: directory, handlers: handlers)
         let replica = FakeReplica()
         let responder = PeerHandler(configuration: .init()) { PeerPortInfo(replica.status, members: replica.members) }
@@ -121,7 +122,7 @@ private enum PeerSeeds {
         func word(_ value: UInt64) -> [UInt8] { value.inLittleEndian }
         func body(_ parts: [UInt8]...) -> [UInt8] { Array(parts.joined()) }
         func hello(purpose: UInt8) -> [UInt8] {
-            body([1, Handshake.protocolVersion, purpose], word(9), word(2), word(1), text("3.5.0"), text("3.0.0"))
+            body([1, Handshake.protocolVersion, purpose], word(9), word(2), word(1), text("3.5.0"), text("1.0.0"), [1])
         }
         let (heartbeat, file) = (encode([raft(.heartbeat(round: 1, commit: 2))]), bytes("contents"))
         var end = ByteWriter()
@@ -178,7 +179,7 @@ private enum PeerSeeds {
         let members: [MembershipChange] = [
             .add(Member(id: from, peerURLs: ["http://[::1]:2380"], isLearner: true)),
             .update(from, peerURLs: ["http://10.0.0.1:1"]), .publish(from, name: "b", clientURLs: ["http://b:2379"]),
-            .clusterVersion("3.5.0"), .remove(from),
+            .clusterVersion("3.5.0"), .format(1), .remove(from),
         ]
         return [
             keys.map { CommandCodec.encode($0, time: 9, client: [], request: 1) },

@@ -59,7 +59,7 @@ struct PeerHandshakeTests {
         #expect(reply?.rejection == rejection)
         #expect(
             reply?.handshake.cluster == MemberID(0xc1) && reply?.handshake.from == two.id
-                && reply?.handshake.serverVersion == "3.4.23")
+                && reply?.handshake.program.etcdVersion == "3.4.23")
         #expect(try client.isClosed())
     }
 
@@ -124,13 +124,14 @@ struct PeerHandshakeTests {
     @Test("Handshake, reply, frame, snapshot header and end match their golden bytes")
     func wireFormatMatchesGoldenBytes() {
         let identity = PeerIdentity(
-            cluster: MemberID(0x0102), member: MemberID(1), serverVersion: "3.4.23", minimumVersion: "3.0.0")
+            cluster: MemberID(0x0102), member: MemberID(1),
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =
-            "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05332e302e30"
+            "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05312e302e3001"
         #expect(String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
-        #expect(hex(frame) == "28000000" + "a302314a" + "01" + handshakeHex)
+        #expect(hex(frame) == "29000000" + "c107cbca" + "01" + handshakeHex)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
         #expect(
             HandshakeReply(handshake: handshake, rejection: rejection).frame

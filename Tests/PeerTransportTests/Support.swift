@@ -68,7 +68,8 @@ final class TestMember: Sendable {
     ) throws {
         self.id = MemberID(id)
         let identity = PeerIdentity(
-            cluster: MemberID(cluster), member: MemberID(id), serverVersion: "3.4.23", minimumVersion: "3.0.0")
+            cluster: MemberID(cluster), member: MemberID(id),
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let (state, port) = try loop.flatSubmit { () -> EventLoopFuture<(NIOLoopBound<State>, Int)> in
@@ -192,7 +193,8 @@ extension RawClient {
         change: (inout Handshake) -> Void = { _ in }
     ) throws -> HandshakeReply? {
         let identity = PeerIdentity(
-            cluster: MemberID(cluster), member: MemberID(member), serverVersion: "3.4.23", minimumVersion: "3.0.0")
+            cluster: MemberID(cluster), member: MemberID(member),
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         var handshake = Handshake(purpose, from: identity, to: to.id)
         change(&handshake)
         send(Handshake.preface + Array(Frame.wrap(.handshake) { handshake.encode(into: &$0) }.readableBytesView))

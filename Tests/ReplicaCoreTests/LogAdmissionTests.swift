@@ -65,14 +65,12 @@ struct LogAdmissionTests {
         EntryPayload(kind: .membership, operation: 99), EntryPayload(kind: .v2Auth, operation: 99),
         EntryPayload(kind: .mvcc, operation: 3, options: [255]), EntryPayload(kind: .v3Auth, operation: 99),
         MembershipCodec.encode(.update(MemberID(1), peerURLs: ["http://a:1", ""]), time: 1, request: 5),
-        MembershipCodec.encode(.clusterVersion("99.0.0"), time: 1, request: 5),
+        MembershipCodec.encode(.format(FormatVersion.latest + 1), time: 1, request: 5),
     ]
 
     @Test(arguments: LogAdmissionTests.fatal.indices)
     func inapplicableEntryIsNeitherAppendedNorForwarded(number: Int) {
-        var settings = ReplicaSettings()
-        settings.supportsClusterVersion = { $0 != "99.0.0" }
-        var cluster = Cluster(3, settings: settings)
+        var cluster = Cluster(3)
         let leader = cluster.elect()
         let follower = (leader + 1) % 3
         let (core, peer) = (cluster.members[leader].machine.core, cluster.members[follower].id)

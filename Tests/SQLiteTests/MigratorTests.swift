@@ -19,30 +19,39 @@ struct MigratorTests {
     @Test("Each migration is applied once, in order, and recorded")
     func migrationsAreAppliedOnceInOrderAndRecorded() throws {
         #expect(try Migrator.version(of: database) == 0)
-        #expect(try Migrator.migrate(database, [Self.first]) == [1])
-        #expect(try Migrator.migrate(database, [Self.first, Self.second]) == [4])
-        #expect(try Migrator.migrate(database, [Self.first, Self.second]) == [])
+        #expect(try Migrator.migrate(database, [Self.first], upTo: 1) == [1])
+        #expect(try Migrator.migrate(database, [Self.first, Self.second], upTo: 1) == [4])
+        #expect(try Migrator.migrate(database, [Self.first, Self.second], upTo: 1) == [])
         #expect(try Migrator.version(of: database) == 4)
         #expect(try database.integer("SELECT count(*) FROM a") == 1)
         #expect(
             try database.text("SELECT group_concat(number || ' ' || title, ', ') FROM schema_migrations") == "1 first, 4 second")
     }
 
+    @Test func migrationWaitsForItsFormat() throws {
+        let catalogue = [Self.first, Migration(number: 2, format: 2, title: "later", sql: "CREATE TABLE c(x);")]
+        #expect(try Migrator.migrate(database, catalogue, upTo: 1) == [1])
+        #expect(try Migrator.migrate(database, catalogue, upTo: 2) == [2])
+        #expect(try Migrator.migrate(database, catalogue, upTo: 1) == [])
+    }
+
     @Test("A failed migration rolls back, and earlier ones stay applied")
     func failedMigrationRollsBackAndKeepsEarlierOnes() throws {
         let broken = Migration(
             number: 5, title: "broken", sql: "CREATE TABLE c(x); INSERT INTO c VALUES (1); INSERT INTO nowhere VALUES (1);")
-        #expect(throws: Migrator.MigrationError.self) { try Migrator.migrate(database, [Self.first, Self.second, broken]) }
+        #expect(throws: Migrator.MigrationError.self) {
+            try Migrator.migrate(database, [Self.first, Self.second, broken], upTo: 1)
+        }
         #expect(try Migrator.version(of: database) == 4)
         #expect(try database.integer("SELECT count(*) FROM sqlite_schema WHERE name = 'c'") == 0)
         let fixed = Migration(number: 5, title: "mended", sql: "CREATE TABLE c(x);")
-        #expect(try Migrator.migrate(database, [Self.first, Self.second, fixed]) == [5])
+        #expect(try Migrator.migrate(database, [Self.first, Self.second, fixed], upTo: 1) == [5])
     }
 
     @Test("A file with a newer schema is rejected by name and left unchanged")
     func newerSchemaIsRejectedAndLeftUnchanged() throws {
-        _ = try Migrator.migrate(database, [Self.first, Self.second])
-        let failure = try #require(throws: Migrator.MigrationError.self) { try Migrator.migrate(database, [Self.first]) }
+        _ = try Migrator.migrate(database, [Self.first, Self.second], upTo: 1)
+        let failure = try #require(throws: Migrator.MigrationError.self) { try Migrator.migrate(database, [Self.first], upTo: 1) }
         #expect(failure.description.contains(directory.file("a.db")))
         #expect(failure.description.contains("number 4") && failure.description.contains("up to 1"))
         #expect(try Migrator.version(of: database) == 4)

@@ -18,14 +18,14 @@ private func failure(_ body: () throws -> Void) -> String? {
 
 /// A cluster of members `a`, `b`, `c`… with ports and IDs 1, 2, 3…
 private func running(
-    _ count: Int, cluster: UInt64 = 0xc, published: Set<UInt64> = [], version: String? = nil
+    _ count: Int, cluster: UInt64 = 0xc, published: Set<UInt64> = [], format: Int? = nil
 ) -> RunningCluster {
     let members = (1...UInt64(count)).map { id in
         RunningCluster.Member(
             id: id, peerURLs: ["http://127.0.0.1:\(id)"], name: published.contains(id) ? name(id) : nil,
             clientURLs: published.contains(id) ? ["http://127.0.0.1:100\(id)"] : nil)
     }
-    return RunningCluster(clusterID: cluster, members: members, version: version)
+    return RunningCluster(clusterID: cluster, members: members, format: format)
 }
 
 private func name(_ id: UInt64) -> String { String(UnicodeScalar(UInt8(0x60 + id))) }
@@ -95,7 +95,7 @@ struct JoiningTests {
     @Test("A joining member adopts the cluster's IDs, regardless of order, other names and token")
     func joiningMemberAdoptsClusterIDs() throws {
         let bootstrap = try bootstrap(
-            running(3, published: [1, 2], version: "3.4.0"),
+            running(3, published: [1, 2], format: 1),
             ["--name=c", Self.advertise, Self.initial, "--initial-cluster-token=other"])
         #expect(bootstrap.localID == 3 && bootstrap.clusterID == 0xc && bootstrap.isJoining)
         #expect(bootstrap.members.map(\.id) == [1, 2, 3])
@@ -116,11 +116,8 @@ struct JoiningTests {
         #expect(
             joining(running(3, published: [1, 2, 3]), flags)?.hasPrefix("member 3 has already been bootstrapped, and its data")
                 == true)
-        for version in ["3.8.0", "2.3.0", "x"] {
-            #expect(
-                joining(running(3, published: [1, 2], version: version), flags)?.hasPrefix(
-                    "incompatible with current running cluster") == true)
-        }
+        let tooNew = joining(running(3, published: [1, 2], format: 99), flags)
+        #expect(tooNew?.hasPrefix("incompatible with current running cluster, which has format 99") == true)
     }
 }
 

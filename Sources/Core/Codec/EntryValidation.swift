@@ -10,13 +10,19 @@ extension EntryPayload {
         switch EntryKind(rawValue: kind) {
         case .empty: true
         case .keys: CommandCodec.decode(self)?.path.isStorable ?? false
-        case .membership: MembershipCodec.decode(self)?.isStorable ?? false
+        case .membership: MembershipCodec.decode(self)?.isStorable == true && unsupportedFormat == nil
         case .v2Auth: V2AuthCodec.decode(self) != nil
         case .mvcc: MVCCCodec.decode(self) != nil
         case .v3Auth: V3AuthCodec.decode(self) != nil
         case .clock: ClockCodec.decode(self) != nil
         case nil: false
         }
+    }
+
+    /// The format to which this entry raises the cluster, if this program does not support it.
+    package var unsupportedFormat: Int? {
+        guard case .format(let format) = MembershipCodec.decode(self), !MembershipCodec.isVoid(self) else { return nil }
+        return format > FormatVersion.latest ? format : nil
     }
 }
 
@@ -46,7 +52,7 @@ extension MembershipChange {
             switch self {
             case .add(let member): [member.peerURLs, member.clientURLs]
             case .update(_, let urls), .publish(_, _, let urls): [urls]
-            case .remove, .clusterVersion, .alarm: []
+            case .remove, .clusterVersion, .format, .alarm: []
             }
         return lists.allSatisfy { urls in
             let stored = urls.joined(separator: ",")

@@ -14,6 +14,7 @@ package enum MembershipCodec {
         case publish = 4
         case clusterVersion = 5
         case alarm = 6
+        case format = 7
     }
 
     package static func encode(_ change: MembershipChange, time: Int64, request: UInt64) -> EntryPayload {
@@ -41,6 +42,9 @@ package enum MembershipCodec {
         case .clusterVersion(let version):
             operation = .clusterVersion
             lines = ["version \(version)"]
+        case .format(let format):
+            operation = .format
+            lines = ["version \(format)"]
         case .alarm(let member, let alarm, let isRaised):
             operation = .alarm
             id = member
@@ -77,7 +81,7 @@ package enum MembershipCodec {
             let operation = Operation(rawValue: payload.operation)
         else { return nil }
         var name = ""
-        var clusterVersion = ""
+        var versionText = ""
         var peerURLs: [String] = []
         var clientURLs: [String] = []
         var isLearner = false
@@ -90,13 +94,14 @@ package enum MembershipCodec {
             case "peer": peerURLs.append(text)
             case "client": clientURLs.append(text)
             case "learner": isLearner = true
-            case "version": clusterVersion = text
+            case "version": versionText = text
             case "raise": alarm = Member.Alarm(rawValue: text).map { ($0, true) }
             case "clear": alarm = Member.Alarm(rawValue: text).map { ($0, false) }
             default: return nil
             }
         }
-        if operation == .clusterVersion { return .clusterVersion(clusterVersion) }
+        if operation == .clusterVersion { return .clusterVersion(versionText) }
+        if operation == .format { return Int(versionText).map { .format($0) } }
         guard payload.path.first == UInt8(ascii: "/"),
             let id = MemberID(hex: String(decoding: payload.path.dropFirst(), as: UTF8.self)), id != .none
         else { return nil }
@@ -107,7 +112,7 @@ package enum MembershipCodec {
         case .update: return .update(id, peerURLs: peerURLs)
         case .publish: return .publish(id, name: name, clientURLs: clientURLs)
         case .alarm: return alarm.map { .alarm(id, $0.0, isRaised: $0.isRaised) }
-        case .clusterVersion: return nil
+        case .clusterVersion, .format: return nil
         }
     }
 }

@@ -44,6 +44,9 @@ package enum MembershipChange: Equatable, Sendable {
     case update(MemberID, peerURLs: [String])
     /// A member that has started publishes its name and client URLs.
     case publish(MemberID, name: String, clientURLs: [String])
+    /// The etcd version that clients are told.
     case clusterVersion(String)
+    /// Finalizes an upgrade by raising the `FormatVersion`.
+    case format(Int)
     case alarm(MemberID, Member.Alarm, isRaised: Bool)
 }

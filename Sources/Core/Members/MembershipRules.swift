@@ -25,7 +25,7 @@ package enum MembershipRules {
         case .remove(let id): rejection(ofRemoving: id, in: members)
         case .update(let id, let peerURLs): checkExists(id, members) ?? checkURLsUnused(peerURLs, by: id, members)
         case .publish(let id, _, _), .alarm(let id, _, _): checkExists(id, members)
-        case .clusterVersion: nil
+        case .clusterVersion, .format: nil
         }
     }
 
@@ -72,7 +72,7 @@ package enum MembershipRules {
         case .add(let member) where !members.contains(where: { $0.id == member.id }):
             (id, peerURLs) = (member.id, member.peerURLs)
         case .update(let member, let urls): (id, peerURLs) = (member, urls)
-        case .add, .remove, .publish, .clusterVersion, .alarm: return nil
+        case .add, .remove, .publish, .clusterVersion, .format, .alarm: return nil
         }
         let others = members.filter { $0.id != id && !$0.isRemoved }.flatMap(\.peerURLs).map { CanonicalHost.canonical(url: $0) }
         return peerURLs.first { others.contains(CanonicalHost.canonical(url: $0)) }.map { .peerURLExists($0) }
@@ -108,7 +108,7 @@ package enum MembershipRules {
                 $0.alarms.removeAll { $0 == alarm }
                 if isRaised { $0.alarms = ($0.alarms + [alarm]).sorted() }
             }
-        case .clusterVersion: break
+        case .clusterVersion, .format: break
         }
         return members
     }
@@ -125,7 +125,7 @@ package enum MembershipRules {
         switch change {
         case .add(let member): member.isLearner ? .addLearner(member.id) : .addVoter(member.id)
         case .remove(let id): .remove(id)
-        case .update, .publish, .clusterVersion, .alarm: nil
+        case .update, .publish, .clusterVersion, .format, .alarm: nil
         }
     }
 }

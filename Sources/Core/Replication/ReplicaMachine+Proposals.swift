@@ -130,7 +130,7 @@ extension ReplicaMachine {
             return
         }
         guard payloads.count == entries.count, previous.index.value < UInt64.max - UInt64(entries.count) else { return }
-        if let offset = payloads.firstIndex(where: { !canApply($0) }) {
+        if let offset = payloads.firstIndex(where: { !$0.isApplicable }) {
             effects.rejectedAppend = (message.from, entries[offset].position.index)
             return
         }
@@ -142,13 +142,6 @@ extension ReplicaMachine {
             normalized.body = .append(previous: previous, entries: headers, commit: commit)
         }
         step(.received(normalized), .message(first: previous.index.next, payloads), into: &effects)
-    }
-
-    /// An entry from a peer that fails this test would stop the member when it is applied, and again at every start.
-    private func canApply(_ payload: EntryPayload) -> Bool {
-        guard payload.isApplicable else { return false }
-        guard payload.isMembership, case .clusterVersion(let version) = MembershipCodec.decode(payload) else { return true }
-        return settings.supportsClusterVersion(version)
     }
 
     /// Handles proposals that a peer has forwarded to this member as the leader.
@@ -163,7 +156,7 @@ extension ReplicaMachine {
         case .next:
             // New keys must also respect the limits that apply to local clients.
             let applicable = payloads.filter {
-                canApply($0) && ($0.kind != EntryKind.keys.rawValue || CommandCodec.isProposable($0))
+                $0.isApplicable && ($0.kind != EntryKind.keys.rawValue || CommandCodec.isProposable($0))
             }
             let membership = applicable.filter(\.isMembership)
             let queued = membership.prefix(changes.freeSlots)

@@ -27,8 +27,6 @@ package struct ReplicaSettings: Sendable {
     package var minForwardBytesPerMillisecond = 1000
     /// The number of queued membership changes. Further changes are rejected with `MembershipError.notNow`.
     package var maxWaitingChanges = 64
-    /// Whether this server can run in a cluster of that version. An entry that sets any other version would stop it permanently.
-    package var supportsClusterVersion: @Sendable (String) -> Bool = { _ in true }
 
     package init() {}
 }

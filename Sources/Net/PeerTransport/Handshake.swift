@@ -1,20 +1,16 @@
 import Codec
 import HTTPTransport
+import Members
 import Raft
 
 /// The identity that this member presents in every handshake.
 package struct PeerIdentity: Equatable, Sendable {
     package var cluster: MemberID
     package var member: MemberID
-    package var serverVersion: String
-    /// The lowest cluster version that this server can work with.
-    package var minimumVersion: String
+    package var program: MemberProgram
 
-    package init(cluster: MemberID, member: MemberID, serverVersion: String, minimumVersion: String) {
-        self.cluster = cluster
-        self.member = member
-        self.serverVersion = serverVersion
-        self.minimumVersion = minimumVersion
+    package init(cluster: MemberID, member: MemberID, program: MemberProgram) {
+        (self.cluster, self.member, self.program) = (cluster, member, program)
     }
 }
 
@@ -35,16 +31,14 @@ package struct Handshake: Equatable, Sendable {
     package var cluster: MemberID
     package var from: MemberID
     package var to: MemberID
-    package var serverVersion: String
-    package var minimumVersion: String
+    package var program: MemberProgram
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {
         self.purpose = purpose
         cluster = identity.cluster
         from = identity.member
         to = member
-        serverVersion = identity.serverVersion
-        minimumVersion = identity.minimumVersion
+        program = identity.program
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -53,23 +47,24 @@ package struct Handshake: Equatable, Sendable {
         writer.write(cluster.value)
         writer.write(from.value)
         writer.write(to.value)
-        writer.write(Array(serverVersion.utf8))
-        writer.write(Array(minimumVersion.utf8))
+        writer.write(PeerText.bytes(program.etcdVersion))
+        writer.write(PeerText.bytes(program.release))
+        writer.writeVarint(UInt64(program.latestFormat))
     }
 
     /// Fails for malformed input. Fields that a newer version appends are ignored.
     init?(from reader: inout ByteReader) {
         guard let version = reader.readByte(), let purpose = reader.readByte().flatMap({ Purpose(rawValue: $0) }),
             let cluster = reader.readWord(), let from = reader.readWord(), let to = reader.readWord(),
-            let serverVersion = PeerText.read(from: &reader), let minimumVersion = PeerText.read(from: &reader)
+            let etcdVersion = PeerText.read(from: &reader), let release = PeerText.read(from: &reader),
+            let format = reader.readVarint().flatMap({ Int(exactly: $0) })
         else { return nil }
         protocolVersion = version
         self.purpose = purpose
         self.cluster = MemberID(cluster)
         self.from = MemberID(from)
         self.to = MemberID(to)
-        self.serverVersion = serverVersion
-        self.minimumVersion = minimumVersion
+        program = MemberProgram(release: release, etcdVersion: etcdVersion, latestFormat: format)
     }
 }
 

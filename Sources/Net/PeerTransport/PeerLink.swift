@@ -179,6 +179,7 @@ final class PeerLink: DialedConnectionOwner {
         case .rejected(let rejection, let peerCluster, let isLocal):
             links.logEvent(.rejectedBy(member, rejection, peerCluster: peerCluster, local: links.identity))
             if !isLocal, rejection.reason == .senderRemoved { links.event(.removedFromCluster(by: member)) }
+            if !isLocal, rejection.reason == .senderTooOld { links.event(.formatTooNew(reportedBy: member)) }
         case .notConnected, .broken, .closed: links.logEvent(.unreachable(member, url: url.text, reason: end.text))
         }
     }

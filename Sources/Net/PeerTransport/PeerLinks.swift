@@ -94,7 +94,7 @@ package final class PeerLinks {
     /// A peer's URLs are tried in turn. If the list includes this member, its URLs are announced to all peers, because one that
     /// was down when this member moved could not respond otherwise.
     ///
-    /// - Parameter removed: Former members, whose connections are closed.
+    /// - Parameter removed: Former and outdated members, whose incoming connections are closed.
     package func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID> = []) {
         loop.assertInEventLoop()
         guard !isClosed else { return }

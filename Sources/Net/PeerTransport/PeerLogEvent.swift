@@ -67,7 +67,7 @@ package enum PeerLogEvent: Equatable, Sendable {
             case .senderRemoved: "rejected the stream from peer \(handshake.from) since it was removed"
             case .senderNotFound: "failed to find member \(handshake.from) in cluster \(local.cluster)"
             case .toMismatch: "streaming request ignored (ID mismatch got \(handshake.to) want \(local.member))"
-            case .incompatibleVersion, .busy, .other: "rejected peer \(handshake.from): \(rejection.text)"
+            case .incompatibleVersion, .senderTooOld, .busy, .other: "rejected peer \(handshake.from): \(rejection.text)"
             }
         case .rejectedBy(let member, let rejection, let peerCluster, let local):
             switch rejection.reason {
@@ -76,7 +76,8 @@ package enum PeerLogEvent: Equatable, Sendable {
             case .senderRemoved: "request sent was ignored by peer \(member): this member was removed from the cluster"
             case .incompatibleVersion:
                 "request sent was ignored by peer \(member) (server version incompatible: \(rejection.text))"
-            case .senderNotFound, .toMismatch, .busy, .other: "request sent was ignored by peer \(member) (\(rejection.text))"
+            case .senderNotFound, .senderTooOld, .toMismatch, .busy, .other:
+                "request sent was ignored by peer \(member) (\(rejection.text))"
             }
         case .protocolViolation(.none, let reason): "closed a connection on the peer port: \(reason)"
         case .protocolViolation(let member, let reason): "closed a connection with peer \(member): \(reason)"

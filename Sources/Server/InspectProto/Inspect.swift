@@ -17,6 +17,8 @@ package enum Inspect {
     package static let trafficPath = pathPrefix + "traffic"
     /// Returns a `ForgetReport`. With `upTo`, it first makes the cluster forget the entries up to that index.
     package static let forgetPath = "/etclite/forget"
+    /// Returns an `UpgradeReport`. With `format`, it first finalizes the upgrade to that format.
+    package static let upgradePath = "/etclite/upgrade"
     /// Accepts the state that a member has flushed, which needs neither a quorum nor free space, but may lack recent writes.
     package static let serializableQuery = "?serializable=true"
 
@@ -44,6 +46,7 @@ package enum Inspect {
         package var cursor: Data?
         /// The length of a traffic sample.
         package var milliseconds: Int?
+        package var format: Int?
 
         package init() {}
 
@@ -99,6 +102,31 @@ package enum Inspect {
         package let status: ForgetStatus
 
         package init(_ origin: Origin, _ status: ForgetStatus) { (self.origin, self.status) = (origin, status) }
+    }
+
+    /// As in `UpgradeStatus`.
+    package struct UpgradeReport: Codable, Sendable {
+        package struct Member: Codable, Sendable {
+            /// Hexadecimal.
+            package let id: String
+            package let name: String
+            /// Both are nil if the member is not connected.
+            package let release: String?
+            package let latestFormat: Int?
+
+            package init(id: UInt64, name: String, release: String?, latestFormat: Int?) {
+                (self.id, self.name, self.release, self.latestFormat) = (String(id, radix: 16), name, release, latestFormat)
+            }
+        }
+
+        package let format: Int
+        package let target: Int
+        package let members: [Member]
+        package let obstacles: [String]
+
+        package init(format: Int, target: Int, members: [Member], obstacles: [String]) {
+            (self.format, self.target, self.members, self.obstacles) = (format, target, members, obstacles)
+        }
     }
 
     /// The member that responds.

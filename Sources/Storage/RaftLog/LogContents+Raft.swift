@@ -63,6 +63,12 @@ extension LogContents {
         return changes
     }
 
+    /// Rejects a log that finalizes an upgrade beyond this program, even if that entry is not known to be committed: the entries
+    /// after it may be unreadable. Corruption is left to the checks that can locate it.
+    package func requireSupportedFormat() throws(StorageError) {
+        for entry in (try? membershipEntries(after: 0, upTo: last())) ?? [] { try entry.requireSupportedFormat() }
+    }
+
     /// The membership entries in order, found through their partial index. The checksum chain is not verified.
     package func membershipEntries(after first: Index, upTo last: Index) throws(StorageError) -> [LogEntry] {
         let rows = try mapErrors { () throws(SQLiteError) in

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Migrations
 import Raft
 import SQLite
@@ -89,7 +90,7 @@ package final class LogStore {
     ) throws(StorageError) {
         try FileOperations.remove(LogFiles.endMarkerPath(of: path))
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
-        try migrate(connection)
+        try migrate(connection, to: FormatVersion.initial)
         try mapErrors { () throws(SQLiteError) in
             try connection.transaction { () throws(SQLiteError) in
                 let row = try connection.prepare("INSERT INTO identity VALUES (1, ?, ?, datetime('now'), ?, ?)")
@@ -143,10 +144,11 @@ package final class LogStore {
         framesDropped = walFrames.dropped
         try WALFile.syncLastCommit(path + "-wal", frames: walFrames.committed)
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
-        try LogStore.migrate(connection)
+        try LogStore.migrate(connection, to: FormatVersion.initial)
         // Check before reading any table: a malicious view substituted for it would run.
         try Schema.require(connection, Schema.log)
         let contents = try LogContents(connection)
+        try contents.requireSupportedFormat()
         self.connection = connection
         identity = contents.identity
         hardState = contents.hardState
@@ -431,7 +433,12 @@ package final class LogStore {
         try row.run()
     }
 
-    private static func migrate(_ connection: Connection) throws(StorageError) {
-        do { _ = try Migrator.migrate(connection, Schema.log) } catch { throw StorageError(error) }
+    /// Follows the format of the state database. On a full disk the schema stays as it is until the next start.
+    package func migrate(to format: Int) throws(StorageError) {
+        do { try LogStore.migrate(connection, to: format) } catch .diskFull {} catch { throw error }
+    }
+
+    private static func migrate(_ connection: Connection, to format: Int) throws(StorageError) {
+        do { _ = try Migrator.migrate(connection, Schema.log, upTo: format) } catch { throw StorageError(error) }
     }
 }

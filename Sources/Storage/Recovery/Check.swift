@@ -1,4 +1,5 @@
 import HistoryStore
+import Members
 import Repair
 import StateTransfer
 import StorageFiles
@@ -7,7 +8,12 @@ import StorageFiles
 package enum Check {
     /// Runs every check and collects the findings. Throws only if `path` is not a readable data directory.
     package static func run(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> FullVerification {
-        FullVerification(try ReadOnlyOpen.directory(path), progress: progress)
+        let result = FullVerification(try ReadOnlyOpen.directory(path), progress: progress)
+        // A finding would come with advice on how to repair it.
+        if let newer = result.findings.first(where: { $0.problem.hasSuffix(FormatVersion.advice) }) {
+            throw .rejected(newer.problem)
+        }
+        return result
     }
 
     /// The part of a data directory that most needs repair.

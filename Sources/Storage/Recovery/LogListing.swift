@@ -200,6 +200,7 @@ extension LogListing.Line {
             case .update: operation = "updateMember"
             case .publish: operation = "publish"
             case .clusterVersion: operation = "clusterVersion"
+            case .format: operation = "format"
             case .alarm: operation = "alarm"
             case nil: operation = "operation \(payload.operation)"
             }

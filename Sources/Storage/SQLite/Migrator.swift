@@ -1,17 +1,20 @@
 /// One numbered schema migration.
 package struct Migration: Sendable {
     package let number: Int
+    /// The cluster's format version from which on the migration applies.
+    package let format: Int
     package let title: String
     package let sql: String
 
-    package init(number: Int, title: String, sql: String) {
+    package init(number: Int, format: Int = 1, title: String, sql: String) {
         self.number = number
+        self.format = format
         self.title = title
         self.sql = sql
     }
 }
 
-/// Migrates a database to the latest schema, and rejects one whose schema is newer than this program.
+/// Migrates a database up to a format, and rejects one whose schema is newer than this program.
 package enum Migrator {
     package enum MigrationError: Error, CustomStringConvertible {
         case sqlite(SQLiteError)
@@ -52,27 +55,31 @@ package enum Migrator {
         return found
     }
 
-    /// Applies the pending migrations, each in a transaction that also records it. Returns their numbers.
-    package static func migrate(_ connection: Connection, _ catalogue: [Migration]) throws(MigrationError) -> [Int] {
+    /// Applies the pending migrations up to `format`, each in a transaction that also records it. Returns their numbers.
+    package static func migrate(_ connection: Connection, _ catalogue: [Migration], upTo format: Int) throws(MigrationError)
+        -> [Int]
+    {
         let found = try requireKnown(connection, catalogue)
-        var applied: [Int] = []
+        let pending = catalogue.filter { $0.number > found && $0.format <= format }
         do {
-            for migration in catalogue where migration.number > found {
-                try connection.transaction { () throws(SQLiteError) in
-                    try connection.execute(
-                        """
-                        CREATE TABLE IF NOT EXISTS schema_migrations(
-                            number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT
-                        """)
-                    try connection.execute(migration.sql)
-                    let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")
-                    try record.bind(1, Int64(migration.number))
-                    try record.bind(2, text: migration.title)
-                    try record.run()
-                }
-                applied.append(migration.number)
+            for migration in pending {
+                try connection.transaction { () throws(SQLiteError) in try apply(migration, to: connection) }
             }
         } catch { throw .sqlite(error) }
-        return applied
+        return pending.map(\.number)
+    }
+
+    /// Runs and records a migration in the caller's transaction.
+    package static func apply(_ migration: Migration, to connection: Connection) throws(SQLiteError) {
+        try connection.execute(
+            """
+            CREATE TABLE IF NOT EXISTS schema_migrations(
+                number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT
+            """)
+        try connection.execute(migration.sql)
+        let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")
+        try record.bind(1, Int64(migration.number))
+        try record.bind(2, text: migration.title)
+        try record.run()
     }
 }

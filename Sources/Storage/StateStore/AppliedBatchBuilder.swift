@@ -48,6 +48,7 @@ extension AppliedState {
             earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
             authStore: machine.access, revisions: machine.revisions, leases: machine.leases)
         ttlClockOffset = machine.ttlClockOffset
+        format = machine.format
         skippedRevisions = machine.skippedRevisions
     }
 }

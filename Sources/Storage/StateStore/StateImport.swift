@@ -9,6 +9,7 @@ import V2Store
 package final class StateImport {
     /// `StateMetadata.ttlClockOffset`.
     package var ttlClockOffset: Int64 = 0
+    package var format = FormatVersion.initial
     /// The v2 store. Changes to it record no events, because watchers of the old cluster do not carry over.
     package private(set) var tree: KeyTree<BufferedNodeTable>
     private var keys: MVCCStore<BufferedMVCCTable>
@@ -103,7 +104,7 @@ package final class StateImport {
         var hash = tree.table.hash
         hash.add(keys.table.hash)
         var state = StateMetadata(applied: position, time: 0, keysIndex: tree.index, hash: hash)
-        state.ttlClockOffset = ttlClockOffset
+        (state.ttlClockOffset, state.format) = (ttlClockOffset, format)
         let revision = max(keys.current, keys.table.latestRevision)
         state.revisions = MVCCCounters(current: revision, compacted: keys.compacted, change: keys.table.change)
         guard var buffer = tree.table.freeze(state) else { return }

@@ -17,6 +17,7 @@ package final class StateMachine {
     /// Ordered by id, including removed members.
     package private(set) var members: [Member] { didSet { sampler.invalidateMembersSum() } }
     package private(set) var clusterVersion: String
+    private(set) var format: Int
     package private(set) var access: V2AuthStore
     package var watched = WatchedPaths()
     /// Whether an MVCC watcher wants the previous value of each changed key.
@@ -76,7 +77,7 @@ package final class StateMachine {
         frozenUpTo = state.applied
         flushed = state.applied
         (time, ttlClockOffset, clockSteps, forgetting) = (state.time, state.ttlClockOffset, state.clockSteps, state.forgetting)
-        clusterVersion = state.clusterVersion
+        (clusterVersion, format) = (state.clusterVersion, state.format)
         timeline = try reader.timeline()
         members = try reader.members()
         access = try reader.access()
@@ -90,7 +91,7 @@ package final class StateMachine {
         hash.add(mvccStore.table.hash)
         var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
         state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
-        state.revisions.skipped = mvccStore.skipped
+        (state.revisions.skipped, state.format) = (mvccStore.skipped, format)
         (state.ttlClockOffset, state.clockSteps, state.forgetting) = (ttlClockOffset, clockSteps, forgetting)
         return state
     }
@@ -212,10 +213,15 @@ package final class StateMachine {
         guard !MembershipCodec.isVoid(entry.payload) else {
             return .membershipRejected(change, MembershipRules.reasonForVoiding(change, in: members))
         }
+        try entry.requireSupportedFormat()
         members = MembershipRules.applying(change, to: members)
         if case .clusterVersion(let version) = change { clusterVersion = version }
         tree.table.setMembers(members)
-        // Alarms are not part of the v2 store.
+        // Formats and alarms are not part of the v2 store.
+        if case .format(let next) = change {
+            format = max(format, next)
+            return .membership(change)
+        }
         if case .alarm = change { return .membership(change) }
         // etcd keeps its membership in the v2 store, so the change consumes an index and a slot in the history.
         let index = tree.skipIndex()

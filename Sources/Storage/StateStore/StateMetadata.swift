@@ -1,3 +1,4 @@
+import Members
 import Raft
 import V2Store
 
@@ -15,6 +16,8 @@ package struct StateMetadata: Equatable, Sendable {
     package var hash: StateHash
     /// Major.minor.0; empty until the leader has set it.
     package var clusterVersion: String
+    /// The `FormatVersion`. It has no column: the schema number implies it.
+    package var format = FormatVersion.initial
     /// The counters of the MVCC store.
     package var revisions = MVCCCounters()
     package var forgetting = Forgetting()

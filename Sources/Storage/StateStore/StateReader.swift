@@ -19,7 +19,7 @@ package final class StateReader {
     private let begin: Statement
     private let end: Statement
     private var isInTransaction = false
-    /// The number of the file's last migration.
+    /// The number of the file's last migration when it was opened.
     package let schema: Int
     /// The columns that `node(_:_:)` decodes.
     let nodeColumns: String
@@ -315,7 +315,7 @@ package final class StateReader {
                 """
                 SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
                     ends.*, revision, compacted, change, skipped_from, skipped_until, ttl_clock_offset,
-                    forget_entry, forget_up_to, clock_steps
+                    forget_entry, forget_up_to, clock_steps, (SELECT max(number) FROM schema_migrations)
                 FROM state, (\(StateReader.eventRangeSQL)) AS ends
                 """)
         }
@@ -334,6 +334,10 @@ package final class StateReader {
         state.revisions.skipped = row.integer(12)..<row.integer(13)
         (state.ttlClockOffset, state.clockSteps) = (row.integer(14), row.integer(17))
         state.forgetting = Forgetting(entry: UInt64(clamping: row.integer(15)), upTo: UInt64(clamping: row.integer(16)))
+        guard let format = Schema.format(ofState: Int(row.integer(18))) else {
+            throw .rejected("\(connection.path) has the unknown schema number \(row.integer(18)); use the release that wrote it")
+        }
+        state.format = format
         return try body(state, row)
     }
 

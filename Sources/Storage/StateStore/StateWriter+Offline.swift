@@ -3,7 +3,7 @@ import StorageFiles
 import V2Store
 
 extension StateWriter {
-    /// Opens a private file, creating or migrating it as needed, for writing without a journal or syncs. After an error or a crash
+    /// Opens a private file, creating it if needed, for writing without a journal or syncs. After an error or a crash
     /// the file is useless. End with `closeWithoutWriting`.
     ///
     /// - Parameter historyEvents: Nil keeps the file's setting.

@@ -56,7 +56,7 @@ extension StateWriter {
     package static func verify(_ path: String) throws(StorageError) {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
         defer { connection.close() }
-        guard try mapErrors({ () throws(SQLiteError) in try Migrator.version(of: connection) }) > 0 else { return }
+        do { guard try Migrator.requireKnown(connection, Schema.state) > 0 else { return } } catch { throw StorageError(error) }
         let state: StateMetadata
         do { state = try StateCheck.run(StateReader(connection)).state } catch {
             guard case .corrupted(_, let location, let reason) = error, !reason.hasSuffix(StorageError.corruptionRemedy) else {

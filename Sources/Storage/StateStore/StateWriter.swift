@@ -57,7 +57,7 @@ package final class StateWriter {
     private static let checkpointFrames = Failpoint.limit("ETCLITE_TREE_CHECKPOINT_BYTES", otherwise: 32 << 20) / 4096
     private var checkpointFrames: Int { min(StateWriter.checkpointFrames, budget.walBytes / 4096) }
 
-    /// Opens the file, creating or migrating it as needed.
+    /// Opens the file, creating it if needed. Only `write` raises its format.
     ///
     /// - Parameters:
     ///   - wal: The result of `WALFile.inspect`, if the caller has one. An intact WAL is then checkpointed only by
@@ -77,7 +77,7 @@ package final class StateWriter {
         do {
             try Migrator.requireKnown(connection, Schema.state)
             try StateWriter.seal(connection)
-            _ = try Migrator.migrate(connection, Schema.state)
+            _ = try Migrator.migrate(connection, Schema.state, upTo: FormatVersion.initial)
             // Check before reading any table: a malicious view substituted for it would run.
             try Schema.require(connection, Schema.state)
             // Not only for a new file: a crash may have occurred between the migration and this insert.
@@ -180,6 +180,7 @@ package final class StateWriter {
         }
         do {
             try connection.transaction { () throws(SQLiteError) in
+                try migrate(to: newState.format)
                 for path in buffer.cleared { try clear(path, references) }
                 try putNodes(of: buffer, isFirstTime: isFirstTime, references)
                 for event in buffer.events where event.index >= buffer.oldestEvent { try put(event, references) }
@@ -207,6 +208,14 @@ package final class StateWriter {
         (leasesChecksum, openedLeases) = (changes?.leasesChecksum ?? leasesChecksum, nil)
         updateHistory()
         return removedHash
+    }
+
+    /// Runs in the flush's transaction, so that the schema always matches the applied position.
+    private func migrate(to format: Int) throws(SQLiteError) {
+        for migration in Schema.state where migration.format > state.format && migration.format <= format {
+            try Migrator.apply(migration, to: connection)
+            Failpoint.hit("tree.migrated")
+        }
     }
 
     /// Deletes one batch of compacted MVCC rows in its own transaction. The total cost depends on the changes since the last

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import SQLite
 
 /// The reason why the data directory cannot be used, permanently or for now.
@@ -35,7 +36,9 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     package init(_ error: Migrator.MigrationError) {
         switch error {
         case .sqlite(let error): self.init(error)
-        case .newer, .older: self = .rejected(error.description)
+        case .newer(let file, let found, _):
+            self = .rejected("\(file) has a newer format, with schema number \(found): \(FormatVersion.advice)")
+        case .older: self = .rejected(error.description)
         }
     }
 

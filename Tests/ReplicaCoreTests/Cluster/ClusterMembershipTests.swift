@@ -17,7 +17,7 @@ struct ClusterMembershipTests {
 
     private func membership(_ members: [Member], unapplied: UnappliedMembership = UnappliedMembership()) -> ClusterMembership {
         var configuration = FakeHost.configuration()
-        configuration.serverVersion = "3.4.23"
+        configuration.program.etcdVersion = "3.4.23"
         return ClusterMembership(localID: one, configuration, members, clusterVersion: "", unapplied: unapplied)
     }
 
@@ -82,14 +82,24 @@ struct ClusterMembershipTests {
         let lowest = membership.versionToPropose(leadingSince: 0, at: 2_000_000_000, connected: [])
         #expect(lowest == .minimum)
         #expect(membership.versionToPropose(leadingSince: 0, at: 2_100_000_000, connected: []) == nil)
-        #expect(membership.update(clusterVersion: "3.0.0") == nil)
-        membership.serverVersions[two] = "3.2.1"
+        membership.update(clusterVersion: "3.0.0")
+        _ = membership.checkHandshake(of: two, running: MemberProgram(etcdVersion: "3.2.1"))
         #expect(
             membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: []) == nil,
             "a disconnected member may have changed its version")
         let oldest = membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: [two])
         #expect(oldest == ClusterVersion(major: 3, minor: 2))
-        #expect(membership.update(clusterVersion: "3.5.0") != nil, "newer than this server")
+    }
+
+    @Test func peerThatLacksTheFormatIsDisconnectedAndRejectedUntilItIsUpgraded() {
+        var membership = membership([member(one), member(two)])
+        func rejection(_ latest: Int) -> HandshakeRejection.Reason? {
+            membership.checkHandshake(of: two, running: MemberProgram(etcdVersion: "3.7.1", latestFormat: latest))?.reason
+        }
+        #expect(rejection(1) == nil && membership.outdatedPeers.isEmpty)
+        membership.format = 2
+        #expect(membership.outdatedPeers == [two] && rejection(1) == .senderTooOld)
+        #expect(rejection(2) == nil && membership.outdatedPeers.isEmpty)
     }
 
     @Test("The strict check rejects an addition while a member is disconnected, and a removal that would lose the quorum")

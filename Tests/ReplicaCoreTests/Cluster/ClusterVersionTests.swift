@@ -29,15 +29,4 @@ struct ClusterVersionTests {
         #expect(decide(["3.5.0", "3.5.0", "3.5.0"], "3.4.0") == "3.5.0")
         #expect(decide(["3.4.23", "3.4.23"], "3.5.0") == nil)
     }
-
-    @Test("A server that is older than the cluster does not run")
-    func serverOlderThanClusterIsRejected() {
-        var configuration = ReplicaConfiguration(name: "a", peerURLs: [], clientURLs: [], member: .none, cluster: .none)
-        configuration.serverVersion = "3.4.23"
-        #expect(configuration.rejectionReason(ofClusterVersion: "") == nil)
-        #expect(configuration.rejectionReason(ofClusterVersion: "3.4.0") == nil)
-        #expect(
-            configuration.rejectionReason(ofClusterVersion: "3.5.0")
-                == "cluster cannot be downgraded (current version: 3.4.23 is lower than determined cluster version: 3.5).")
-    }
 }

@@ -106,7 +106,7 @@ struct StateDigestTests {
         }
     }
 
-    @Test(arguments: ["version", "revision", "index"])
+    @Test(arguments: ["revision", "index"])
     func snapshotThatWouldStopItsReceiverIsRejected(fault: String) throws {
         let (log, file) = (directory.file("log.db"), directory.file("snapshot"))
         try Logs.createSmall(log)
@@ -115,14 +115,13 @@ struct StateDigestTests {
         _ = try fixture.stateMachine.apply(Logs.entry(1))
         try fixture.flush()
         func verify() throws {
-            _ = try SnapshotFile.verify(file, cluster: Logs.identity.cluster) { $0 == "99.0.0" ? "too new" : nil }
+            _ = try SnapshotFile.verify(file, cluster: Logs.identity.cluster)
         }
         try PreparedCopy(.snapshot(log: log), of: fixture.path, identity: Logs.identity, at: file).save()
         try verify()
         var buffer = WriteBuffer()
         buffer.state = fixture.store.state
         switch fault {
-        case "version": buffer.state.clusterVersion = "99.0.0"
         case "revision": buffer.state.revisions.current = .max
         default: buffer.state.keysIndex = UInt64(Int64.max)
         }

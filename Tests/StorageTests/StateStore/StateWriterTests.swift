@@ -76,7 +76,7 @@ struct StateWriterTests {
     @Test("A crash between creating the schema and the state row is recovered")
     func crashBetweenSchemaAndStateRowIsRecovered() throws {
         let connection = try Connection(path, as: .stateWriter)
-        _ = try Migrator.migrate(connection, Schema.state)
+        _ = try Migrator.migrate(connection, Schema.state, upTo: 1)
         connection.close()
         #expect(try StateWriter(path, historyEvents: 10).state == StateMetadata())
     }

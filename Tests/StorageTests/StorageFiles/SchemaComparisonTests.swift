@@ -11,7 +11,7 @@ struct SchemaComparisonTests {
                 Migration(number: $0.number, title: $0.title, sql: $0.sql.replacing("-- ", with: "/* it's new */ -- \"also "))
             }
             let connection = try Connection(":memory:", as: .scratch)
-            _ = try Migrator.migrate(connection, reworded)
+            _ = try Migrator.migrate(connection, reworded, upTo: 1)
             #expect(try Schema.compare(connection, catalogue).mismatched == [])
         }
     }

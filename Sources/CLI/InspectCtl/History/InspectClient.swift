@@ -67,7 +67,7 @@ struct InspectClient: Sendable {
     /// Describes a response that did not come from the route's handler.
     private static func failure(_ response: HTTPClientResponse, path: String) -> Inspect.Failure {
         switch response.status {
-        case 401 where path == Inspect.trafficPath || path == Inspect.forgetPath, 403: return .denied
+        case 401 where [Inspect.trafficPath, Inspect.forgetPath, Inspect.upgradePath].contains(path), 403: return .denied
         case 401:
             return Inspect.Failure(
                 .denied,

@@ -10,6 +10,7 @@ import Presentation
 package enum InspectCommands {
     package static let commands = [
         history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top, status,
+        UpgradeCommands.command,
     ]
 
     private static let v2 = Flag("v2", kind: .bool, usage: "use the v2 key tree, where a prefix names a directory")

@@ -15,6 +15,7 @@ package struct AppliedState: Sendable {
     package var earliestExpiration: Int64?
     package var members: [Member]
     package var clusterVersion: String
+    package var format = FormatVersion.initial
     package var authStore: V2AuthStore
     package var revisions: (current: Int64, compacted: Int64)
     /// `MVCCStore.skipped`.

@@ -2,7 +2,7 @@
 package struct HandshakeRejection: Equatable, Sendable {
     /// The raw values are part of the wire format; never renumber them.
     package enum Reason: UInt8, Sendable {
-        /// The protocol version or the server version is incompatible.
+        /// The protocol version is incompatible.
         case incompatibleVersion = 1
         case clusterMismatch = 2
         /// The sender has been removed from the cluster and must stop.
@@ -12,6 +12,8 @@ package struct HandshakeRejection: Equatable, Sendable {
         case toMismatch = 5
         /// Temporarily unavailable; the sender should retry.
         case busy = 6
+        /// The cluster has committed a format that the sender does not support, so the sender must stop.
+        case senderTooOld = 7
         /// A reason that this version does not know.
         case other = 255
     }

@@ -12,6 +12,8 @@ package enum PeerEvent: Equatable, Sendable {
     case diskSpaceAvailable(MemberID)
     /// The peer reports that this member has been permanently removed from the cluster.
     case removedFromCluster(by: MemberID)
+    /// The peer reports that the cluster has a format that this program does not support.
+    case formatTooNew(reportedBy: MemberID)
 }
 
 package enum PeerDirection: Sendable {

@@ -20,8 +20,7 @@ package struct ReplicaConfiguration: Sendable {
     package var joinPeers: [Member] = []
     /// `--force-new-cluster`: turns an existing data directory into a single-member cluster.
     package var forcesNewCluster = false
-    package var serverVersion = "3.4.23"
-    package var minimumClusterVersion = ClusterVersion.minimum.text
+    package var program = MemberProgram(etcdVersion: "3.4.23")
     /// `--strict-reconfig-check`.
     package var isStrict = true
     /// `--max-learners`. The leader's value decides.

@@ -41,6 +41,7 @@ package enum ReplicaLogEvent: Sendable {
     case memberPromoted(MemberID)
     /// `before` is empty if the cluster had no version.
     case clusterVersionSet(String, before: String)
+    case formatRaised(to: Int)
     case published(name: String, clientURLs: [String], cluster: MemberID)
     case logCompacted(upTo: Index)
     /// The rows that a compaction of the v3 history made invisible are deleted.

@@ -1,3 +1,5 @@
+import Members
+
 /// The status of the replica at one moment.
 package struct ReplicaStatus: Sendable {
     package var memberID: UInt64 = 0
@@ -19,6 +21,7 @@ package struct ReplicaStatus: Sendable {
     package var writeStall: Unavailable?
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     package var clusterVersion = ""
+    package var format = FormatVersion.initial
     /// The cluster's time of day, in nanoseconds since 1970 UTC.
     package var now: Int64 = 0
     package var ttlClockOffset: Int64 = 0

@@ -30,8 +30,10 @@ struct ClusterMembership {
 
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     var clusterVersion: String
-    /// The server version that each peer announced in its last handshake.
-    var serverVersions: [MemberID: String] = [:]
+    /// The applied `FormatVersion`.
+    var format = FormatVersion.initial
+    /// The program that each peer announced in its last accepted handshake.
+    private(set) var programs: [MemberID: MemberProgram] = [:]
     /// The version proposal in flight, with its monotonic time.
     var proposedVersion: (version: ClusterVersion, at: Int64)?
 
@@ -181,19 +183,24 @@ struct ClusterMembership {
 
     // MARK: Incoming connections
 
-    /// Returns the reason to reject a peer's handshake, or records the peer's version and returns nil.
-    mutating func checkHandshake(of handshake: PeerIntroduction) -> HandshakeRejection? {
+    /// Returns the reason to reject a peer's handshake, or records the peer's program and returns nil.
+    mutating func checkHandshake(of peer: MemberID, running program: MemberProgram) -> HandshakeRejection? {
         // Unknown members are accepted: one may have joined while this member was down, and may be the leader now (Raft thesis,
         // §4.1).
-        if all.contains(where: { $0.id == handshake.from && $0.isRemoved }) {
+        if all.contains(where: { $0.id == peer && $0.isRemoved }) {
             return HandshakeRejection(.senderRemoved, "removed member")
         }
-        if let rejection = versionRejection(handshake) { return rejection }
+        guard program.latestFormat >= format else {
+            return HandshakeRejection(.senderTooOld, "etclite \(program.release) does not support the cluster's format \(format)")
+        }
         // An unknown peer may become a member soon, but unknown peers must not exhaust memory.
-        if serverVersions.count >= Self.maxTrackedVersions { serverVersions = serverVersions.filter { id, _ in isKnown(id) } }
-        serverVersions[handshake.from] = handshake.serverVersion
+        if programs.count >= Self.maxTrackedPrograms { programs = programs.filter { id, _ in isKnown(id) } }
+        programs[peer] = program
         return nil
     }
 
-    private static let maxTrackedVersions = 64
+    /// The peers that were rolled back while an upgrade was being finalized, and whose handshake was therefore still accepted.
+    var outdatedPeers: [MemberID] { programs.filter { $0.value.latestFormat < format }.map(\.key) }
+
+    private static let maxTrackedPrograms = 64
 }

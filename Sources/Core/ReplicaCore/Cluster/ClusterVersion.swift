@@ -1,10 +1,9 @@
-/// The `major.minor` version of a server or a cluster.
+/// The `major.minor` etcd version of a server or a cluster.
 package struct ClusterVersion: Hashable, Comparable, Sendable {
     package let major: Int
     package let minor: Int
 
-    /// The oldest cluster version that this server supports. Also assumed for a new cluster while the versions of some members
-    /// are unknown.
+    /// Assumed for a new cluster while the versions of some members are unknown.
     package static let minimum = ClusterVersion(major: 3, minor: 0)
 
     package init(major: Int, minor: Int) {
@@ -34,7 +33,7 @@ package struct ClusterVersion: Hashable, Comparable, Sendable {
     ///
     /// - Parameters:
     ///   - members: The server version of each member, or nil if it is unreachable. An unreachable member may be old, so it
-    ///     blocks an upgrade.
+    ///     blocks an increase.
     ///   - current: The current cluster version; empty if none has been decided.
     /// - Returns: The new version, or nil if the version does not change.
     package static func decide(members: [String?], current: String) -> ClusterVersion? {

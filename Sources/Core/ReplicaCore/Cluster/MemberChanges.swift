@@ -57,6 +57,25 @@ package final class MemberChanges: ReplicaComponent {
         }
     }
 
+    // MARK: Upgrades
+
+    package func upgradeStatus() -> UpgradeStatus {
+        let (state, connected) = (membership.state, network.connections.keys)
+        let members = membership.records.map { (record: $0, program: state.program(of: MemberID($0.id), connected: connected)) }
+        return UpgradeStatus(format: state.format, members: members)
+    }
+
+    /// Raises the cluster's format, if every member supports the new one. The ReadIndex round also makes the member list current.
+    package func finalizeUpgrade(to format: Int, authVersion: UInt64, completion: @escaping (MemberChangeResult) -> Void) {
+        work.perform {
+            confirmAuthorization(version: authVersion, completion) { [self] in
+                guard format > membership.state.format else { return work.add(.other { completion(.done(nil)) }) }
+                if let obstacle = upgradeStatus().obstacles(to: format).first { return reject(obstacle, completion) }
+                propose(MembershipChange.format(format), completion)
+            }
+        }
+    }
+
     // MARK: Checks
 
     /// Whether a learner may be promoted: a voter that lags far behind could stall a cluster that needs its acknowledgement. Only

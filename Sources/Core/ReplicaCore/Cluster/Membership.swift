@@ -13,6 +13,7 @@ package final class Membership: ReplicaComponent {
         state = ClusterMembership(
             localID: context.id, context.configuration, stored.state.members, clusterVersion: stored.state.clusterVersion,
             unapplied: UnappliedMembership(entries: stored.log.unapplied))
+        state.format = stored.state.format
     }
 
     /// All members, ordered by ID.
@@ -20,9 +21,6 @@ package final class Membership: ReplicaComponent {
     package var isLearner: Bool { state.isLearner }
 
     // MARK: Peers
-
-    /// Returns the reason to reject a peer's handshake, or records its version. Needs no update.
-    func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? { state.checkHandshake(of: handshake) }
 
     func send(_ messages: [PeerMessage]) { for message in messages { network.send(message) } }
 
@@ -35,7 +33,8 @@ package final class Membership: ReplicaComponent {
 
     private func updatePeers() {
         let peers = state.peers
-        network.setPeers(peers.list, removed: peers.removed)
+        // An outdated peer loses its connections, and learns why from its next handshake.
+        network.setPeers(peers.list, removed: peers.removed.union(state.outdatedPeers))
     }
 
     // MARK: Changes
@@ -61,6 +60,7 @@ package final class Membership: ReplicaComponent {
                 logEvent(
                     .memberAdded(member.id, peerURLs: member.peerURLs, isLearner: member.isLearner, cluster: context.cluster))
             case .clusterVersion(let version): update(clusterVersion: version)
+            case .format(let format): update(format: format)
             case .remove(let member): logEvent(.memberRemoved(member, cluster: context.cluster))
             case .update(let member, let urls): logEvent(.memberUpdated(member, peerURLs: urls))
             case .publish, .alarm: break
@@ -75,7 +75,20 @@ package final class Membership: ReplicaComponent {
 
     func update(clusterVersion version: String) {
         logEvent(.clusterVersionSet(version, before: state.clusterVersion))
-        if let reason = state.update(clusterVersion: version) { context.host.fail(reason) }
+        state.update(clusterVersion: version)
+    }
+
+    func update(format: Int) {
+        guard format > state.format else { return }
+        logEvent(.formatRaised(to: format))
+        state.format = format
+        updatePeers()
+    }
+
+    /// Exits without recording anything, so a false report costs only a restart.
+    func handleNewerFormat(reportedBy member: MemberID) {
+        guard state.isKnown(member) else { return }
+        context.host.fail("member \(member) reports that the cluster has a newer format: \(FormatVersion.advice)")
     }
 
     /// Handles a peer's report that this member was removed. Only a known member can make this one exit permanently.

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 
 /// Routes the messages and events from `PeerNetwork` to the components.
@@ -23,7 +24,9 @@ package final class PeerDispatcher: ReplicaComponent {
     }
 
     /// Returns the reason to reject a peer's handshake, or nil. Must precede the peer's messages.
-    package func checkHandshake(_ handshake: PeerIntroduction) -> HandshakeRejection? { membership.checkHandshake(handshake) }
+    package func checkHandshake(of peer: MemberID, running program: MemberProgram) -> HandshakeRejection? {
+        membership.state.checkHandshake(of: peer, running: program)
+    }
 
     package func receive(_ messages: [PeerMessage]) {
         guard !disk.isStopping else { return }
@@ -57,6 +60,7 @@ package final class PeerDispatcher: ReplicaComponent {
             case .diskSpaceAvailable(let member): snapshots.endBackoff(for: member)
             case .linkLost(let member, _): raft.step(.linkLost(member))
             case .memberDown(let member): raft.step(.memberDown(member))
+            case .formatTooNew(let member): membership.handleNewerFormat(reportedBy: member)
             case .removedFromCluster(let member): membership.handleRemoval(reportedBy: member)
             }
         }

@@ -142,17 +142,3 @@ package protocol PeerNetwork: AnyObject {
         _ snapshot: OutgoingSnapshot, to member: MemberID, term: Term, completion: @escaping (SnapshotOutcome) -> Void)
     func close()
 }
-
-/// The contents of a peer's handshake that the replica checks and records.
-package struct PeerIntroduction {
-    let from: MemberID
-    let serverVersion: String
-    /// The lowest cluster version that the peer can work with.
-    let minimumVersion: String
-
-    package init(from: MemberID, serverVersion: String, minimumVersion: String) {
-        self.from = from
-        self.serverVersion = serverVersion
-        self.minimumVersion = minimumVersion
-    }
-}

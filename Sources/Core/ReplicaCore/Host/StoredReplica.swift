@@ -67,11 +67,9 @@ package struct StoredReplica {
             retainedEntries: configuration.retainedEntries, retainedBytes: scale * LogCompactionPolicy.defaultRetainedBytes,
             compactedIndex: log.terms.compacted.index, durable: durable,
             last: log.terms.last.index, bytes: log.bytes)
-        var settings = configuration.machineSettings
-        settings.supportsClusterVersion = { configuration.rejectionReason(ofClusterVersion: $0) == nil }
         return ReplicaMachine(
             core: core, policy: policy, members: state.members, applied: state.position, incarnation: incarnation,
-            unapplied: log.unapplied, isDiverged: isDiverged, settings: settings)
+            unapplied: log.unapplied, isDiverged: isDiverged, settings: configuration.machineSettings)
     }
 }
 

@@ -263,6 +263,7 @@ package final class Replica: ReplicaComponent {
         reads.handleInstalled(state)
         snapshots.handleInstalled(state)
         membership.update(state.members)
+        membership.update(format: state.format)
         accounts.update(state.authStore)
         v2Watches.resync(since: firstSkipped)
         leases.handleInstalled(state)

@@ -40,6 +40,7 @@ package final class Statistics: ReplicaComponent {
         status.commitIndex = raft.committed.value
         status.appliedIndex = appliedIndex
         status.clusterVersion = membership.state.clusterVersion
+        status.format = membership.state.format
         status.keysIndex = reads.keysIndex
         status.isLeader = raft.isLeading
         status.writeStall = disk.stallReason

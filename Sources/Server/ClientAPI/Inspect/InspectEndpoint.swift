@@ -193,6 +193,37 @@ final class InspectEndpoint {
         }
     }
 
+    // MARK: Upgrades
+
+    /// Serves `Inspect.upgradePath` for a caller who has the role root.
+    func upgrade(_ request: HTTPRequest, on exchange: HTTPExchange) {
+        guard request.body.readableBytes <= Self.maxSmallRequestBytes,
+            let parameters = try? Inspect.Request(parsing: request.body)
+        else { return Self.reject(exchange, Inspect.Failure(.invalid, "the body is invalid")) }
+        guard let format = parameters.format else { return reportUpgrade(on: exchange) }
+        context.cluster.finalizeUpgrade(to: format) { [self] result in
+            switch result {
+            case .done: reportUpgrade(on: exchange)
+            case .rejected(let reason): Self.reject(exchange, .init(.invalid, reason))
+            case .unavailable(let reason):
+                Self.reject(exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
+            case .idExists, .urlExists, .unknown, .removed:
+                Self.reject(exchange, .init(.invalid, "this member cannot propose format \(format); ask another one"))
+            }
+        }
+    }
+
+    private func reportUpgrade(on exchange: HTTPExchange) {
+        context.cluster.upgradeStatus { status in
+            let members = status.members.map {
+                Inspect.UpgradeReport.Member(id: $0.id, name: $0.name, release: $1?.release, latestFormat: $1?.latestFormat)
+            }
+            let report = Inspect.UpgradeReport(
+                format: status.format, target: status.target, members: members, obstacles: status.obstacles(to: status.target))
+            Self.respond(exchange, ByteBuffer(bytes: Inspect.encode(report)))
+        }
+    }
+
     // MARK: Responses
 
     private static func respond(_ exchange: HTTPExchange, _ body: ByteBuffer) {

@@ -1,5 +1,6 @@
 import APICommon
 import HTTPTransport
+import Members
 import NIOCore
 import ReplicaCore
 import V2API
@@ -9,6 +10,7 @@ package struct PeerPortInfo: Sendable {
     package var clusterID: UInt64
     /// Empty until the cluster has agreed on a version.
     package var clusterVersion: String
+    package var format = FormatVersion.initial
     package var members: [MemberRecord]
     /// Unix time in nanoseconds.
     package var now: Int64
@@ -22,12 +24,16 @@ package struct PeerPortInfo: Sendable {
 
     package init(_ status: ReplicaStatus, members: [MemberRecord]) {
         self.init(clusterID: status.clusterID, clusterVersion: status.clusterVersion, members: members, now: status.now)
+        format = status.format
     }
 }
 
 /// Serves the peer port's HTTP endpoints, which check no users. Proxies, joining members and some clients read the member list here.
 /// Confined to the listener's event loop, on which it calls `info`.
 package final class PeerHandler: HTTPResponder {
+    /// Returns the `FormatVersion` as a JSON number, so that a program that is too old does not join.
+    package static let formatPath = "/etclite/format"
+
     private let info: () -> PeerPortInfo
     private let configuration: ClientAPIConfiguration
     private let clusterID = ClusterIDField()
@@ -51,6 +57,9 @@ package final class PeerHandler: HTTPResponder {
         if let snapshots, request.verb == .get, request.target == HealingSnapshotEndpoint.path {
             return snapshots.respond(to: request, on: exchange)
         }
+        if request.verb == .get, request.target == Self.formatPath {
+            return exchange.respond(.ok, .json, body: ByteBuffer(string: "\(info().format)"))
+        }
         let isMembers = path.equals("/members")
         let isVersion = path.equals("/version")
         guard isMembers || isVersion || path.equals("/raft/probing") else { return HTTPResponses.notFound(exchange) }
@@ -58,7 +67,6 @@ package final class PeerHandler: HTTPResponder {
         if isMembers {
             respondWithMembers(on: exchange)
         } else if isVersion {
-            // A joining member compares its own version with the cluster's, so `--etcd-version` must not lower that one here.
             VersionHandler.respond(server: configuration.serverVersion, cluster: info().clusterVersion, on: exchange)
         } else {
             var body = ByteBuffer(string: "{\"OK\":true,\"Now\":\"")

@@ -90,6 +90,7 @@ final class ReplicaEndpoints {
         case .backup: backup.respond(to: caller?.client ?? request.remoteAddress, on: exchange, isStillAllowed: isStillAllowed)
         case .inspect(let query, let space): inspect.respond(to: request, query, in: space, on: exchange)
         case .traffic: inspect.sampleTraffic(request, on: exchange, isStillAllowed: isStillAllowed)
+        case .upgrade: inspect.upgrade(request, on: exchange)
         case .forget: inspect.forget(request, by: caller?.identity?.user ?? user, on: exchange)
         // `ClientRouter` serves these itself, even before the member is ready.
         case .version, .health, .checks, .metrics, .debugVariables, .localLog: HTTPResponses.notFound(exchange)

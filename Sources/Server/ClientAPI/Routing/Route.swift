@@ -25,7 +25,7 @@ enum Route {
     case backup
     /// A query of the history or the usage of one key store.
     case inspect(Inspect.Query, KeySpace)
-    case traffic, forget
+    case traffic, forget, upgrade
     /// `/livez` or `/readyz`: all their checks, or a single one.
     case checks(ReadinessHandler.Probe)
     /// Carries the rest of the path after `/v3/`, `/v3beta/` or `/v3alpha/`.
@@ -56,7 +56,7 @@ enum Route {
         case .authUsers, .authRoles, .authUser, .authRole: .rootOf(.v2, verb == .get ? .local : .linearizable)
         // Open as in etcd, but without the command line.
         case .debugVariables: .anyone
-        case .localLog, .backup, .traffic: .root(.local)
+        case .localLog, .backup, .traffic, .upgrade: .root(.local)
         case .forget: .rootOf(.v3, .linearizable)
         // `InspectEndpoint` authenticates the caller, and leaves out the keys that they may not read.
         case .inspect(_, let space): .keys(space == .v2 ? .v2 : .v3)
@@ -72,7 +72,7 @@ enum Route {
         case .authEnable, .authUser, .authRole, .authInvalid: "GET,PUT,DELETE"
         case .localLog: "PUT"
         case .metrics: "GET,HEAD"
-        case .v3, .inspect, .traffic, .forget: "POST"
+        case .v3, .inspect, .traffic, .forget, .upgrade: "POST"
         case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks, .debugVariables,
             .backup:
             "GET"
@@ -86,9 +86,10 @@ enum Route {
         if case .authInvalid = self { return true }
         // A WebSocket handshake uses GET.
         if case .v3 = self { return true }
-        if case .inspect = self { return verb == .post }
-        if case .traffic = self { return verb == .post }
-        if case .forget = self { return verb == .post }
+        switch self {
+        case .inspect, .traffic, .forget, .upgrade: return verb == .post
+        default: break
+        }
         switch verb {
         case .options, .other: return false
         case .get: if case .localLog = self { return false } else { return true }

@@ -66,6 +66,7 @@ package enum RouteTable {
         Row("/etclite/backup", .backup),
         Row(Inspect.trafficPath, .traffic),
         Row(Inspect.forgetPath, .forget),
+        Row(Inspect.upgradePath, .upgrade),
     ]
 
     private static let probes: [Row] = ReadinessHandler.Probe.all.map { Row($0.path, .checks($0)) }

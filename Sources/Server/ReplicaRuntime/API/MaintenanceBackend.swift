@@ -27,6 +27,9 @@ package protocol MaintenanceBackend: AnyObject {
     func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void)
     func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void)
 
+    func upgradeStatus(completion: @escaping (UpgradeStatus) -> Void)
+    func finalizeUpgrade(to format: Int, completion: @escaping (MemberChangeResult) -> Void)
+
     /// Completes when `member` has become the leader.
     func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void)
 

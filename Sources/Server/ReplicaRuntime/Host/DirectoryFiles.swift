@@ -138,9 +138,9 @@ final class DirectoryFiles: ReplicaFiles {
     }
 
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
-        let (cluster, configuration) = (identity.cluster, configuration)
+        let cluster = identity.cluster
         BackgroundPool.member.run(on: loop) { () throws(StorageError) -> CopyManifest in
-            try SnapshotFile.verify(path, cluster: cluster) { configuration.rejectionReason(ofClusterVersion: $0) }
+            try SnapshotFile.verify(path, cluster: cluster)
         } completion: { [self] result in
             if case .success(let manifest) = result { verified[path] = manifest }
             completion(result.map { SnapshotCopy(path, $0) }.mapError(CopyFailure.init))

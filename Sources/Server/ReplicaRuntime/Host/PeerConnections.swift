@@ -22,11 +22,7 @@ final class PeerConnections: PeerNetwork {
     ) {
         self.replica = replica
         let handlers = PeerHandlers(
-            accept: { [weak replica] handshake in
-                replica?.peers.checkHandshake(
-                    PeerIntroduction(
-                        from: handshake.from, serverVersion: handshake.serverVersion, minimumVersion: handshake.minimumVersion))
-            },
+            accept: { [weak replica] handshake in replica?.peers.checkHandshake(of: handshake.from, running: handshake.program) },
             received: { [weak replica] messages, _ in replica?.peers.receive(messages) },
             event: { [weak replica] event in replica?.peers.handle(event) },
             log: { [weak replica] event in

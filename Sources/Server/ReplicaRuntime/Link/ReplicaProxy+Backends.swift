@@ -197,6 +197,15 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         ask(completion) { $0.replica.memberChanges.promote(member: member, completion: $1) }
     }
 
+    package func upgradeStatus(completion: @escaping (UpgradeStatus) -> Void) {
+        ask(completion) { end, done in done(end.replica.memberChanges.upgradeStatus()) }
+    }
+
+    package func finalizeUpgrade(to format: Int, completion: @escaping (MemberChangeResult) -> Void) {
+        let version = view.authVersion
+        ask(completion) { $0.replica.memberChanges.finalizeUpgrade(to: format, authVersion: version, completion: $1) }
+    }
+
     package func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void) {
         ask(completion) { $0.replica.leadership.move(to: member, completion: $1) }
     }

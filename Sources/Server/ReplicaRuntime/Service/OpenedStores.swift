@@ -84,7 +84,7 @@ struct OpenedStores: @unchecked Sendable {
                 directory, history, identity: log.identity, logEnd: log.tail.position.index, fileLock: fileLock,
                 logEvent: logEvent) : nil
         (stateMachine.isRecording, stateWriter.history) = (history.isRecording, archiveWorker?.writer)
-        if let reason = configuration.rejectionReason(ofClusterVersion: stateMachine.clusterVersion) { throw .rejected(reason) }
+        try log.migrate(to: stateWriter.state.format)
         if configuration.checksStateAtStart { try StateCheck.run(directory.stateDatabase) }
         if isForcing {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)

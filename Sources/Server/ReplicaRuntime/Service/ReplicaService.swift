@@ -56,9 +56,7 @@ package final class ReplicaService: @unchecked Sendable {
             fail: { fail(.failed($0)) }, onRemoved: onRemoved)
         let replica = Replica(configuration, opened.stored, host: host)
         let service = ReplicaService(loop: loop, replica: replica, files: files, queues: queues, network: network)
-        let peerIdentity = PeerIdentity(
-            cluster: identity.cluster, member: identity.member, serverVersion: configuration.serverVersion,
-            minimumVersion: configuration.minimumClusterVersion)
+        let peerIdentity = PeerIdentity(cluster: identity.cluster, member: identity.member, program: configuration.program)
         let mailbox = try LoopMailbox(loop: loop) { [weak service] in
             service?.onLoop.receive($0)
         } forward: { [weak service] in

@@ -1,7 +1,6 @@
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
-import Manual
 import Members
 import NIOCore
 import ReplicaCore
@@ -61,9 +60,9 @@ struct PeersJoin: Sendable {
         var result = JoinResult.noResponse
         for peer in peers {
             do {
-                let cluster = try await client.cluster(at: peer, seconds: 5)
-                let version = await client.clusterVersion(at: peer, seconds: 5)
-                let attempt = try await join(cluster, version: version, via: peer, isFirst: isFirst)
+                var cluster = try await client.cluster(at: peer, seconds: 5)
+                cluster.format = await client.format(at: peer, seconds: 5)
+                let attempt = try await join(cluster, via: peer, isFirst: isFirst)
                 if case .joined = attempt { return attempt }
                 result = attempt
             } catch let failure as StartupError {
@@ -75,11 +74,9 @@ struct PeersJoin: Sendable {
         return result
     }
 
-    private func join(_ cluster: RunningCluster, version: String?, via peer: String, isFirst: Bool) async throws -> JoinResult {
+    private func join(_ cluster: RunningCluster, via peer: String, isFirst: Bool) async throws -> JoinResult {
+        try cluster.requireSupportedFormat()
         if let known = try membership(in: cluster) { return .joined(known, via: peer) }
-        guard ClusterVersion.accepts(version, server: BuildVersion.etcdCompatibility) else {
-            throw StartupError.fatal("incompatible with current running cluster")
-        }
         let clientURLs = cluster.members.flatMap { $0.clientURLs ?? [] }
         guard !clientURLs.isEmpty else { return .rejected("the cluster of \(peer) has no leader yet") }
         if isFirst { log("Send Join Request to \(peer)") }

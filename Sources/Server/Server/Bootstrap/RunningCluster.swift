@@ -1,6 +1,8 @@
+import ClientAPI
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
+import Members
 import NIOConcurrencyHelpers
 import NIOCore
 import TLS
@@ -19,13 +21,18 @@ struct RunningCluster: Equatable, Sendable {
 
     let clusterID: UInt64
     let members: [Member]
-    /// For example `3.4.0`; nil when it was not requested or is not decided yet.
-    var version: String?
+    /// The `FormatVersion`; nil when it was not requested or not reported.
+    var format: Int?
     /// Whether the reporting member was imported from etcd; false when that was not requested.
     var isImported = false
 
     /// Whether the cluster has had a leader. False while its initial members still wait for each other.
     var isBootstrapped: Bool { members.contains(where: \.isPublished) }
+
+    func requireSupportedFormat() throws(StartupError) {
+        guard let format, format > FormatVersion.latest else { return }
+        throw .fatal("incompatible with current running cluster, which has format \(format): \(FormatVersion.advice)")
+    }
 
     /// The structure in Go's formatting, as etcd prints it.
     var text: String {
@@ -72,12 +79,10 @@ struct PeerClient: Sendable {
         return RunningCluster(clusterID: id, members: members)
     }
 
-    /// The cluster version that the member reports; nil when it is not decided or the request fails.
-    func clusterVersion(at url: String, seconds: Int) async -> String? {
-        struct Versions: Decodable { let etcdcluster: String? }
-        guard let response = try? await get("/version", at: url, seconds), response.status == 200 else { return nil }
-        let version = try? CheckedJSON.decode(Versions.self, from: response.body).etcdcluster
-        return version == "not_decided" ? nil : version
+    /// Nil if the request fails. The handshake then finds a format that is too new.
+    func format(at url: String, seconds: Int) async -> Int? {
+        guard let response = try? await get(PeerHandler.formatPath, at: url, seconds), response.status == 200 else { return nil }
+        return Int(String(decoding: response.body, as: UTF8.self))
     }
 
     func get(_ target: String, at url: String, _ seconds: Int) async throws -> HTTPClientResponse {

@@ -1,8 +1,6 @@
 import Discovery
 import GoCompat
-import Manual
 import NIOCore
-import ReplicaCore
 
 extension ServerConfiguration {
     /// The URLs of the other members, sorted.
@@ -24,7 +22,7 @@ extension ServerConfiguration {
             for url in urls {
                 do {
                     var found = try await client.cluster(at: url, seconds: 10)
-                    found.version = await client.clusterVersion(at: url, seconds: 10)
+                    found.format = await client.format(at: url, seconds: 10)
                     return found
                 } catch {
                     log("could not get cluster response from \(url): Get \"\(url)/members\": \(error)")
@@ -73,11 +71,7 @@ extension ServerConfiguration {
             throw .fatal("couldn't find local name \(GoFormat.quoted(name)) in the initial cluster configuration")
         }
         try Self.requireUnpublished(local)
-        guard ClusterVersion.accepts(running.version, server: BuildVersion.etcdCompatibility) else {
-            throw .fatal(
-                "incompatible with current running cluster (its version is \(running.version ?? ""), "
-                    + "this server's is \(BuildVersion.etcdCompatibility))")
-        }
+        try running.requireSupportedFormat()
         return BootstrapCluster(clusterID: running.clusterID, localID: local.id, members: members, isJoining: true)
     }
 
@@ -88,15 +82,5 @@ extension ServerConfiguration {
         throw .fatal(
             "member \(id) has already been bootstrapped, and its data directory is empty; "
                 + "remove it, add it again, and then start it. To remove it, run: etcdctl member remove \(id)")
-    }
-}
-
-extension ClusterVersion {
-    /// Whether a server may join a cluster of the given version, which must lie between the minimum supported version and the
-    /// server's own. A cluster whose version is not decided yet accepts any server.
-    static func accepts(_ running: String?, server: String) -> Bool {
-        guard let running else { return true }
-        guard let running = ClusterVersion(running), let own = ClusterVersion(server) else { return false }
-        return .minimum <= running && running <= own
     }
 }

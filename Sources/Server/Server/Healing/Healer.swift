@@ -1,7 +1,6 @@
 import Discovery
 import Logging
 import Repair
-import ReplicaCore
 import StorageFiles
 
 /// Heals a member at start-up, if its state database is corrupt or missing. Runs on the main thread.
@@ -10,7 +9,6 @@ import StorageFiles
 struct Healer {
     let directory: DataDirectory
     let configuration: ServerConfiguration
-    let replica: ReplicaConfiguration
     let client: PeerClient
     /// Called before each healing.
     let onBegin: () throws -> Void
@@ -66,7 +64,7 @@ struct Healer {
         if let obstacle = marker.obstacle {
             throw StartupError.fatal(NextStep.findRemedy(directory).appended(to: "\(reason). \(obstacle)"))
         }
-        var search = ReplacementSearch(repair, peers: peerURLs, client: client, replica: replica)
+        var search = ReplacementSearch(repair, peers: peerURLs, client: client)
         // The log and the history of a diverged member could lead to the same wrong state.
         let found = try search.run(mayRebuild: !marker.isDiverged, maxWait: Self.maxWait)
         guard let found else { return search.obstacles }

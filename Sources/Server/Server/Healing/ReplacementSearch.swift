@@ -1,5 +1,4 @@
 import Repair
-import ReplicaCore
 import StateTransfer
 import StorageFiles
 
@@ -9,7 +8,6 @@ struct ReplacementSearch {
 
     private let repair: StateRepair
     private let client: PeerClient
-    private let replica: ReplicaConfiguration
     /// The peer URLs that are still worth asking.
     private var peers: [String]
     private var failures: [String: String] = [:]
@@ -18,8 +16,8 @@ struct ReplacementSearch {
     /// Doubles with each snapshot that was downloaded without success, since an idle peer would send the same one again.
     private var pauseMilliseconds = 500
 
-    init(_ repair: StateRepair, peers: [String], client: PeerClient, replica: ReplicaConfiguration) {
-        (self.repair, self.peers, self.client, self.replica) = (repair, peers, client, replica)
+    init(_ repair: StateRepair, peers: [String], client: PeerClient) {
+        (self.repair, self.peers, self.client) = (repair, peers, client)
     }
 
     /// The last failure of each source.
@@ -67,8 +65,7 @@ struct ReplacementSearch {
         let manifest: CopyManifest
         do throws(StorageError) {
             manifest = try SnapshotFile.verify(
-                path, cluster: identity.cluster, cancellation: CancellationToken(when: client.isCancelled)
-            ) { replica.rejectionReason(ofClusterVersion: $0) }
+                path, cluster: identity.cluster, cancellation: CancellationToken(when: client.isCancelled))
         } catch {
             if client.isCancelled() { throw CancellationError() }
             if error.isCorruption { try? client.wait { try await download.reportCorruption(as: identity) } }

@@ -1,5 +1,6 @@
 import APICommon
 import Manual
+import Members
 import Raft
 import ReplicaCore
 import Replication
@@ -19,7 +20,7 @@ extension ServerConfiguration {
         (settings.machineSettings.maxCacheBytes, settings.v2CacheBytes) = (memory.entryCacheBytes, memory.v2CacheBytes)
         settings.heartbeatMilliseconds = UInt64(clamping: heartbeatMilliseconds)
         settings.electionMilliseconds = UInt64(clamping: electionMilliseconds)
-        settings.serverVersion = BuildVersion.etcdCompatibility
+        settings.program = MemberProgram(release: BuildVersion.etclite, etcdVersion: BuildVersion.etcdCompatibility)
         settings.makeMemberID = { urls, time in
             MemberID(MemberIdentity.member(peerURLs: urls, clusterName: "", time: time))
         }

@@ -335,7 +335,7 @@ final class ServerLifecycle: @unchecked Sendable {
                 Logger(label: "healing").warning("\($0)")
             }
         }
-        let healer = Healer(directory: directory, configuration: configuration, replica: settings, client: peerClient) {
+        let healer = Healer(directory: directory, configuration: configuration, client: peerClient) {
             try self.loop.submit { self.beginHealing(handlers.value) }.wait()
         }
         let service = try isMember ? healer.healing(openRepairingLog) : open()

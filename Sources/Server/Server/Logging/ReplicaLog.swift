@@ -110,6 +110,7 @@ final class ReplicaLog: Sendable {
         case .memberUpdated(let member, let peerURLs):
             write("updated member", ["updated-remote-peer-id": member, "updated-remote-peer-urls": peerURLs], to: membership)
         case .memberPromoted(let member): write("promote member", ["promoted-member-id": member], to: membership)
+        case .formatRaised(let format): write("finalized the upgrade", ["format": format], to: membership, level: .notice)
         case .clusterVersionSet(let version, let before):
             let (old, new) = (Self.majorMinor(before), Self.majorMinor(version))
             if before.isEmpty {

@@ -168,7 +168,7 @@ private struct TailRecorder {
     /// Nil if no entry was applied.
     func finish(as identity: Identity) throws(StorageError) -> SegmentCatalog.Item? {
         guard let buffer = machine.freeze() else { return nil }
-        let writer = try SegmentWriter(":memory:", identity: identity, start: start)
+        let writer = try SegmentWriter(":memory:", identity: identity, start: start, format: buffer.state.format)
         try writer.append(buffer, end: StateMark(buffer.state), stored: reader, maxBytes: .max)
         let file = HistoryFile(.openSegment(first: start.index + 1, attempt: 1), member: identity.member)
         return try Segment(writer.finishInMemory(), file).map(SegmentCatalog.Item.init(inMemory:))

@@ -33,11 +33,21 @@ package final class StateRepair {
         marker = CorruptionMarker(in: directory)
         log = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore(directory.log) }
         try log.startMarkingEnd()
+        try StateRepair.requireNoNewerSchema(directory.stateDatabase)
         // A state that is ahead of the log shows that the log has lost entries, and may be their only copy.
         if let state = try? StateReader(path: directory.stateDatabase, as: .reader).state(),
             state.applied.index >= log.compactionPoint.position.index
         {
             try LogContents(log.connection).requireCoverage(of: state, file: directory.stateDatabase)
+        }
+    }
+
+    /// This program cannot judge the file of a newer one, so it must not replace it.
+    private static func requireNoNewerSchema(_ path: String) throws(StorageError) {
+        guard let connection = try? Connection(path, as: .reader) else { return }
+        defer { connection.close() }
+        do { try Migrator.requireKnown(connection, Schema.state) } catch {
+            if case .newer = error { throw StorageError(error) }
         }
     }
 

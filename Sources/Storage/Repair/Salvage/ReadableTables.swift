@@ -1,3 +1,4 @@
+import Members
 import SQLite
 import StorageFiles
 
@@ -11,6 +12,8 @@ final class ReadableTables {
 
     /// Has an open transaction that is never committed.
     let connection: Connection
+    /// The `FormatVersion` of the file; the latest if that is unreadable.
+    let format: Int
     /// The row of the table `backup`, if the file is a backup.
     private(set) var manifest: [StoredValue]?
     private(set) var corruptPages: [UInt32] = []
@@ -22,12 +25,14 @@ final class ReadableTables {
     init(of path: String, scratch: String, progress: ProgressReport?) throws(StorageError) {
         let file = try PageFile(path)
         let walker = BTreeWalker(file)
-        connection = try ReadableTables.makeDatabase(scratch)
         let (roots, isSchemaComplete) = try ReadableTables.rootPages(walker)
         guard !isSchemaComplete || roots["schema_migrations"] != nil else {
             throw .rejected("\(path) is not an etclite state database or backup; name a data directory or a backup")
         }
-        if let root = roots["schema_migrations"] { try ReadableTables.requireKnownSchema(walker, root, path) }
+        var number = 0
+        if let root = roots["schema_migrations"] { number = try ReadableTables.requireKnownSchema(walker, root, path) }
+        format = Schema.format(ofState: number) ?? FormatVersion.latest
+        connection = try ReadableTables.makeDatabase(scratch, format: format)
         if let root = roots["backup"] { try walker.walk(root) { manifest = $0 } }
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
         for table in try ReadableTables.tables(in: connection).keys.sorted() where table != "schema_migrations" {
@@ -104,7 +109,7 @@ final class ReadableTables {
 
     // MARK: The schema
 
-    private static func makeDatabase(_ path: String) throws(StorageError) -> Connection {
+    private static func makeDatabase(_ path: String, format: Int) throws(StorageError) -> Connection {
         let connection = try mapErrors { () throws(SQLiteError) in
             let connection = try Connection(path, as: .scratch)
             try connection.execute(ConnectionProfile.incrementalVacuumPragma)
@@ -112,7 +117,7 @@ final class ReadableTables {
             try connection.execute("PRAGMA journal_mode=MEMORY")
             return connection
         }
-        do throws(Migrator.MigrationError) { _ = try Migrator.migrate(connection, Schema.state) } catch {
+        do throws(Migrator.MigrationError) { _ = try Migrator.migrate(connection, Schema.state, upTo: format) } catch {
             throw StorageError(error)
         }
         return connection
@@ -142,7 +147,7 @@ final class ReadableTables {
             }
         }
         guard !isComplete else { return (roots, true) }
-        let reference = try makeDatabase(":memory:")
+        let reference = try makeDatabase(":memory:", format: FormatVersion.latest)
         let migrated = try tables(in: reference)
         try mapErrors { () throws(SQLiteError) in try reference.execute("VACUUM") }
         let layouts = [migrated, try tables(in: reference)].filter { layout in
@@ -152,7 +157,7 @@ final class ReadableTables {
         return (roots, false)
     }
 
-    private static func requireKnownSchema(_ walker: BTreeWalker, _ root: UInt32, _ path: String) throws(StorageError) {
+    private static func requireKnownSchema(_ walker: BTreeWalker, _ root: UInt32, _ path: String) throws(StorageError) -> Int {
         var version = 0
         try walker.walk(root) { version = max(version, Int($0?.first?.integer ?? 0)) }
         let known = Schema.state.last?.number ?? 0
@@ -161,5 +166,6 @@ final class ReadableTables {
                 "\(path) has schema number \(version), but this version reads state databases up to number \(known); "
                     + "name a data directory or a backup, and use the version that wrote it")
         }
+        return version
     }
 }

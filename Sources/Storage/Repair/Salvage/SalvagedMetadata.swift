@@ -8,6 +8,7 @@ import StorageFiles
 /// The leases, users, roles and members of a corrupt state database, as far as they are known.
 struct SalvagedMetadata {
     var ttlClockOffset: Int64 = 0
+    private(set) var format = FormatVersion.initial
     private(set) var access = V2AuthStore()
     private(set) var members: [Member] = []
     private(set) var leases: [Int64: Int64] = [:]
@@ -25,7 +26,7 @@ struct SalvagedMetadata {
     /// - Parameter isVerified: Whether the readable rows match `StateChecksum`, so that the unreadable pages held none.
     init(_ tables: ReadableTables, _ reader: StateReader, isVerified: Bool) throws(StorageError) {
         (access, members) = (try reader.access(), try reader.members())
-        leases = try reader.leaseTTLs()
+        (leases, format) = (try reader.leaseTTLs(), tables.format)
         guard !isVerified else { return }
         (hasAllMembers, hasAllLeases) = (tables.isComplete("members"), tables.isComplete("leases"))
         hasAllV2Access = tables.isComplete("v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_permissions")
@@ -48,7 +49,9 @@ struct SalvagedMetadata {
         case .clock: ttlClockOffset = ClockCodec.decode(payload)?.ttlClockOffset ?? ttlClockOffset
         case .v3Auth: if let command = V3AuthCodec.decode(payload) { _ = access.v3.apply(command) }
         case .membership:
-            if let change = MembershipCodec.decode(payload) { members = MembershipRules.applying(change, to: members) }
+            guard let change = MembershipCodec.decode(payload) else { return }
+            members = MembershipRules.applying(change, to: members)
+            if case .format(let next) = change { format = max(format, next) }
         case .mvcc: applyLeaseChange(payload)
         case .empty, .keys, nil: break
         }

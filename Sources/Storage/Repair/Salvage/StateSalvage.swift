@@ -228,8 +228,11 @@ package final class StateSalvage {
 
     /// Returns the position that the file records.
     private func importState(at position: LogPosition, to path: String) throws(StorageError) -> LogPosition {
+        guard metadata.format <= FormatVersion.latest else {
+            throw .rejected("the history has format \(metadata.format): \(FormatVersion.advice)")
+        }
         let target = try StateImport(path)
-        target.ttlClockOffset = metadata.ttlClockOffset
+        (target.ttlClockOffset, target.format) = (metadata.ttlClockOffset, metadata.format)
         target.set(metadata.access, members: metadata.members)
         for (id, seconds) in metadata.leases { target.grant(lease: id, seconds: seconds) }
         try keys.write(to: target, progress: progress)

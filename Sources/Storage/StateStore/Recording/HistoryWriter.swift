@@ -142,7 +142,8 @@ package final class HistoryWriter: @unchecked Sendable {
             // An archive command such as `cp` gives its copy the same mode.
             try FileOperations.createPrivateFile(path)
             let new = try SegmentWriter(
-                path, identity: identity, start: start, hasLargePages: SegmentWriter.needsLargePages(buffer))
+                path, identity: identity, start: start, format: buffer.state.format,
+                hasLargePages: SegmentWriter.needsLargePages(buffer))
             segment = (new, file, start)
             try new.append(buffer, end: end, stored: stored, maxBytes: limits.flushBytes)
         } catch {

@@ -23,6 +23,7 @@ package final class SegmentWriter {
     private var keyBytes = 0
     /// The bytes that the running transaction may still add.
     private var allowance = 0
+    private let format: Int
     private let hasLargePages: Bool
     /// The number of flushes in a row that the other page size would have suited.
     private var unsuitedFlushes = 0
@@ -47,22 +48,26 @@ package final class SegmentWriter {
     /// False if a new segment is cheaper. Small pages are poorly filled under load; without load, each commit writes several large
     /// pages twice. A key index would be updated at random places.
     func isSuitable(for buffer: WriteBuffer) -> Bool {
+        // A segment is never migrated.
+        guard buffer.state.format == format else { return false }
         guard !hasKeyIndex, changeCount < Self.maxChanges, keyBytes < Self.maxKeyBytes else { return false }
         if hasLargePages { return unsuitedFlushes < Self.maxSmallFlushes }
         return buffer.largeDeletionKeys < Self.largeFlushDeletions && (unsuitedFlushes == 0 || !Self.needsLargePages(buffer))
     }
 
     /// Creates the file. It counts as empty until the first `append` has committed.
-    package init(_ path: String, identity: Identity, start: StateMark, hasLargePages: Bool = false) throws(StorageError) {
+    package init(_ path: String, identity: Identity, start: StateMark, format: Int, hasLargePages: Bool = false)
+        throws(StorageError)
+    {
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .segmentWriter) }
         (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
-        self.hasLargePages = hasLargePages
+        (self.format, self.hasLargePages) = (format, hasLargePages)
         if hasLargePages {
             try mapErrors { () throws(SQLiteError) in
                 try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
             }
         }
-        do { _ = try Migrator.migrate(connection, Schema.history) } catch { throw StorageError(error) }
+        do { _ = try Migrator.migrate(connection, Schema.history, upTo: format) } catch { throw StorageError(error) }
         func prepare(_ sql: String) throws(StorageError) -> Statement {
             try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
         }

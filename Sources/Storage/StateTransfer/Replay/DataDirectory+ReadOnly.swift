@@ -1,4 +1,5 @@
 import Glibc
+import RaftLog
 import SQLite
 import StateStore
 import StorageFiles
@@ -14,7 +15,7 @@ extension DataDirectory {
 
     /// Rejects a directory of an unknown format without writing to it, so that the program that wrote it can still open it.
     package func requireSupportedFormat() throws(StorageError) {
-        if try Schema.requireKnownNumber(of: log, Schema.log) { return }
+        try Schema.requireKnownNumber(of: log, Schema.log)
         try Schema.requireKnownNumber(of: stateDatabase, Schema.state)
     }
 
@@ -45,6 +46,7 @@ extension DataDirectory {
             )
         }
         try Schema.require(connection, catalogue)
+        if file == log, let contents = try? LogContents(connection) { try contents.requireSupportedFormat() }
         if file == stateDatabase, lockHolder == .unlocked,
             CheckpointMarker(of: file).inspect(connection, wal: WALFile.committedEnd(wal)) == .mayBeMixed
         {

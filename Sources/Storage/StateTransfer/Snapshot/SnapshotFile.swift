@@ -31,11 +31,8 @@ package enum SnapshotFile {
 
     /// Checks that a received, untrusted file belongs to this cluster and can be installed: the schema, the manifest, the
     /// counters and, whatever its size, `StateCheck`.
-    ///
-    /// - Parameter checkVersion: Returns the reason, if any, why the receiver cannot run at the given cluster version.
     package static func verify(
-        _ path: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken(),
-        checkVersion: (String) -> String? = { _ in nil }
+        _ path: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(path, followLinks: false)
         guard let connection = try ManifestDatabase.open(path, cancellation) else {
@@ -55,8 +52,7 @@ package enum SnapshotFile {
         _ = try ManifestDatabase.verify(reader)
         let state = try reader.state()
         _ = try reader.access()
-        // Once installed, either of these would stop the member at every start.
-        if let reason = checkVersion(state.clusterVersion) { throw .rejected("\(path): \(reason)") }
+        // Once installed, such a counter would stop the member at every start.
         let counters = [
             Int64(clamping: state.keysIndex), state.revisions.current, state.revisions.compacted, state.revisions.change,
         ]

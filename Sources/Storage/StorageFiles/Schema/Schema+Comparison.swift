@@ -62,7 +62,7 @@ extension Schema {
     private static func buildReference(_ catalogue: [Migration]) throws(StorageError) -> [SchemaObject] {
         let reference = try mapErrors { () throws(SQLiteError) in try Connection(":memory:", as: .scratch) }
         defer { reference.close() }
-        do { _ = try Migrator.migrate(reference, catalogue) } catch { throw StorageError(error) }
+        do { _ = try Migrator.migrate(reference, catalogue, upTo: .max) } catch { throw StorageError(error) }
         return try SchemaObject.all(in: reference)
     }
 

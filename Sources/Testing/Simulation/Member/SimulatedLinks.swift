@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 import RaftLog
 import ReplicaCore
@@ -39,8 +40,8 @@ final class SimulatedLinks: PeerNetwork {
     /// Checks the peer's handshake unless it is connected. Returns false if the replica rejects it.
     func accept(_ peer: MemberID, by replica: Replica) -> Bool {
         guard connectedAt[peer] == nil else { return true }
-        let introduction = PeerIntroduction(from: peer, serverVersion: "3.4.23", minimumVersion: "3.0.0")
-        guard replica.peers.checkHandshake(introduction) == nil else {
+        let program = MemberProgram(etcdVersion: "3.4.23")
+        guard replica.peers.checkHandshake(of: peer, running: program) == nil else {
             // All members have the same version, so the peer has been removed.
             world.count("handshakes of removed members")
             if let removed = world.hosts[world.hostIndex(of: peer)].member {

@@ -1,0 +1,80 @@
+import Ctl
+import GoCompat
+import InspectProto
+import Presentation
+
+/// `etclitectl upgrade`. See "Upgrade" in docs/operations.md.
+enum UpgradeCommands {
+    static let command = Command(
+        name: "upgrade", usage: "Shows and finalizes an upgrade of etclite", argumentsUsage: "<subcommand>",
+        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API")],
+        action: .group([
+            Command(
+                name: "finalize", usage: "Switches the cluster to the new format, after which there is no rollback",
+                description: "Every member must be connected and support the format. Needs the role root, and asks first.",
+                flags: [Flag("yes", "y", kind: .bool, usage: "do not ask")], action: .v3(finalize)),
+            Command(name: "status", usage: "Shows the cluster's format and the release of each member", action: .v3(status)),
+        ]))
+
+    private static func connect(_ invocation: V3.Invocation) async throws -> InspectClient {
+        guard invocation.arguments.isEmpty else {
+            throw CommandError(v3: "this command takes no arguments", status: CommandError.badUsage)
+        }
+        return try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
+    }
+
+    @Sendable private static func status(_ invocation: V3.Invocation) async throws {
+        let isJSON = try invocation.printsJSON()
+        let (report, _): (Inspect.UpgradeReport, _) = try await connect(invocation).callAny(
+            Inspect.upgradePath, Inspect.Request())
+        invocation.console.line(isJSON ? report.json.line : report.table + "\n" + report.summary)
+    }
+
+    @Sendable private static func finalize(_ invocation: V3.Invocation) async throws {
+        let (client, console) = (try await connect(invocation), invocation.console)
+        let (report, _): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath, Inspect.Request())
+        console.line(report.table)
+        guard report.target > report.format else { return console.line(report.summary) }
+        guard report.obstacles.isEmpty else { throw CommandError(lines: report.summary) }
+        let question = "Switch from format \(report.format) to \(report.target)? No member can be rolled back afterwards."
+        guard invocation.flags.bool("yes") || console.confirms(question) else {
+            throw CommandError(lines: "\nNothing was changed. To finalize, answer y or add --yes.")
+        }
+        var request = Inspect.Request()
+        request.format = report.target
+        let (result, _): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath, request)
+        console.line("The upgrade is finalized: the cluster has format \(result.format).")
+    }
+}
+
+extension Inspect.UpgradeReport {
+    fileprivate var table: String {
+        let rows = members.map { member -> [String] in
+            let cells = [member.id, member.name, member.release ?? "not connected", member.latestFormat.map { "\($0)" } ?? "-"]
+            return cells.map { SafeText.printable($0) }
+        }
+        return ColumnLayout.text([["MEMBER", "NAME", "RELEASE", "LATEST FORMAT"]] + rows)
+    }
+
+    fileprivate var summary: String {
+        let present = "The cluster has format \(format)."
+        guard target > format else { return "\(present) No connected member has a newer one, so there is nothing to finalize." }
+        guard !obstacles.isEmpty else { return "\(present) To switch to format \(target), run: etclitectl upgrade finalize" }
+        return "\(present) It cannot switch to format \(target) yet:" + obstacles.map { "\n  " + SafeText.printable($0) }.joined()
+    }
+
+    fileprivate var json: JSONValue {
+        let list = members.map { member in
+            let fields: [JSONField] = [
+                ("id", JSONValue(member.id)), ("name", JSONValue(member.name)), ("release", member.release.map { JSONValue($0) }),
+                ("latestFormat", member.latestFormat.map { JSONValue($0) }),
+            ]
+            return JSONValue(fields: fields)
+        }
+        let fields: [JSONField] = [
+            ("format", JSONValue(format)), ("target", JSONValue(target)), ("members", .array(list)),
+            ("obstacles", .array(obstacles.map { JSONValue($0) })),
+        ]
+        return JSONValue(fields: fields)
+    }
+}

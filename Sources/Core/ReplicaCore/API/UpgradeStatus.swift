@@ -1,0 +1,26 @@
+import Members
+import Raft
+
+/// The cluster's format and the programs of its members, as one member knows them.
+package struct UpgradeStatus: Sendable {
+    package let format: Int
+    /// Includes learners and members that have not started. A member that is not connected has no program.
+    package let members: [(record: MemberRecord, program: MemberProgram?)]
+
+    package init(format: Int, members: [(record: MemberRecord, program: MemberProgram?)]) {
+        (self.format, self.members) = (format, members)
+    }
+
+    /// The newest format that any member supports.
+    package var target: Int { members.compactMap { $0.program?.latestFormat }.reduce(format, max) }
+
+    /// The reasons why the cluster must not change to that format now.
+    package func obstacles(to target: Int) -> [String] {
+        guard target > format else { return [] }
+        return members.compactMap { record, program in
+            let member = "member \(MemberID(record.id))" + (record.name.isEmpty ? "" : " (\(record.name))")
+            guard let program else { return "\(member) is not connected; start it or remove it" }
+            return program.latestFormat < target ? "\(member) does not support format \(target); upgrade it" : nil
+        }
+    }
+}
