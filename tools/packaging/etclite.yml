@@ -3,15 +3,25 @@
 
 data-dir: /var/lib/etclite
 
-# Example for one member of a three-member cluster; each member has its own name and addresses:
+# Example for one member of a three-member cluster with mutual TLS; each member has its own name and addresses:
 #name: node-1
-#listen-peer-urls: http://192.168.0.10:2380
-#initial-advertise-peer-urls: http://192.168.0.10:2380
-#listen-client-urls: http://192.168.0.10:2379,http://127.0.0.1:2379
-#advertise-client-urls: http://192.168.0.10:2379
-#initial-cluster: node-1=http://192.168.0.10:2380,node-2=http://192.168.0.11:2380,node-3=http://192.168.0.12:2380
+#listen-peer-urls: https://192.168.0.10:2380
+#initial-advertise-peer-urls: https://192.168.0.10:2380
+#listen-client-urls: https://192.168.0.10:2379,https://127.0.0.1:2379
+#advertise-client-urls: https://192.168.0.10:2379
+#initial-cluster: node-1=https://192.168.0.10:2380,node-2=https://192.168.0.11:2380,node-3=https://192.168.0.12:2380
 #initial-cluster-state: new
 #initial-cluster-token: etcd-cluster-1
+#client-transport-security:
+#  cert-file: /etc/etclite/server.pem
+#  key-file: /etc/etclite/server-key.pem
+#  trusted-ca-file: /etc/etclite/ca.pem
+#  client-cert-auth: true
+#peer-transport-security:
+#  cert-file: /etc/etclite/peer.pem
+#  key-file: /etc/etclite/peer-key.pem
+#  trusted-ca-file: /etc/etclite/peer-ca.pem
+#  client-cert-auth: true
 
 # Every change is kept this long, deleted secrets included; 0 turns the history off.
 #history-retention: 24h

@@ -1,0 +1,74 @@
+name: Release
+
+on:
+  push:
+    tags: ['v*']
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container:
+      image: swift:6.3-bookworm
+      # The image and the tests need namespaces, and an overlay cannot be stacked on the container's own.
+      options: --privileged --init --volume /var/tmp
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - run: tools/release --output .build/artifacts build
+      - name: Check that the tag is the program's version
+        run: ls .build/artifacts/etclite-"${GITHUB_REF_NAME#v}"-linux-*.tar.gz
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: .build/artifacts
+          include-hidden-files: true
+
+  test:
+    needs: build
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        # Together they would exceed the time limit of a job.
+        step: [test, test-sqlite, soak, fuzz, simulate]
+    runs-on: ${{ matrix.runner }}
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged --init --volume /var/tmp
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - name: Install the tools that the micromamba action needs
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/download-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: .build/artifacts
+      - run: tools/release --output .build/artifacts ${{ matrix.step }}
+
+  publish:
+    needs: test
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+      - name: Publish the artifacts of both architectures
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          cat ./*/SHA256SUMS > SHA256SUMS
+          mv ./*/etclite* .
+          sha256sum --check SHA256SUMS
+          case $GITHUB_REF_NAME in *-*) candidate=true ;; *) candidate=false ;; esac
+          gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$candidate" --notes 'See CHANGELOG.md.' SHA256SUMS etclite*
