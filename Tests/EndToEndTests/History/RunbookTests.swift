@@ -96,7 +96,7 @@ struct RunbookTests {
         try member.awaitLog("healed from", within: 60)
         try #require(eventually(within: 60) { (try? member.client().request("GET", "/health").status) == 200 })
         let health = try runbook.run("1.", on: member)
-        #expect(health.contains(#""health":"true""#) && health.contains("tree.db"), "\(health)")
+        #expect(health.contains("is healthy") && health.contains("tree.db"), "\(health)")
 
         try runbook.run("2.", on: member, ["COPY": testDir("copy")])
         try member.replaceDisk()
