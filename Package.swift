@@ -56,6 +56,12 @@ let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-colle
 let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
 let jwt: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
+/// Only other libraries import these. They are named so that their versions can be pinned without a warning about unused packages.
+let indirect: [Target.Dependency] = [
+    .product(name: "Atomics", package: "swift-atomics"),
+    .product(name: "RealModule", package: "swift-numerics"),
+    .product(name: "SystemPackage", package: "swift-system"),
+]
 
 let targets: [Target] = [
     // Deterministic state machines and codecs, without I/O.
@@ -177,7 +183,8 @@ let targets: [Target] = [
             "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "EtcdFormats",
             "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "Presentation",
         ]),
-    module("CLI/Manual"),
+    .target(name: "CCommit", path: "Sources/CLI/CCommit"),
+    module("CLI/Manual", ["CCommit"]),
     module("CLI/Kubernetes", ["GoCompat", "History"]),
     module("CLI/Presentation", ["GoCompat", "History", "Kubernetes", "MVCC"]),
     module(
@@ -210,7 +217,7 @@ let targets: [Target] = [
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
         swiftSettings: settings),
-    program("etclite", ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"], path: "Sources/CLI/etclite"),
+    program("etclite", ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"] + indirect, path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // One test target for each module or group of modules; EndToEndTests runs the built programs.
     .target(name: "TestSupport", dependencies: ["Raft", "MVCC"], path: "Tests/TestSupport", swiftSettings: settings),
@@ -270,7 +277,8 @@ let targets: [Target] = [
     tests(
         "ServerTests",
         [
-            "GoCompat", "TestCertificates", "Server", "V3API", "ClientAPI", "Discovery", "TLS", "PeerTransport", "Codec", logging,
+            "GoCompat", "TestCertificates", "Manual", "Server", "V3API", "ClientAPI", "Discovery", "TLS", "PeerTransport",
+            "Codec", logging,
         ] + nio),
     tests(
         "SimulationTests",
@@ -321,19 +329,22 @@ let package = Package(
     // One executable, which behaves according to its name. The scripts in tools/ build it once and link the other names to it.
     products: ["etclite", "etclitectl", "etcliteutl"].map { .executable(name: $0, targets: ["etclite"]) },
     dependencies: [
-        .package(url: "https://github.com/apple/swift-nio", from: "2.100.0"),
-        .package(url: "https://github.com/apple/swift-log", from: "1.16.0"),
-        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.5.0"),
-        .package(url: "https://github.com/apple/swift-collections", from: "1.1.0"),
-        .package(url: "https://github.com/apple/swift-crypto", from: "4.0.0"),
-        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.0"),
-        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.0"),
-        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.0"),
-        .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
-        .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
-        .package(url: "https://github.com/apple/swift-algorithms", from: "1.2.0"),
-        .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.0", traits: []),
-        .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.0"),
+        .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
+        .package(url: "https://github.com/apple/swift-collections", exact: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-crypto", exact: "4.5.2"),
+        .package(url: "https://github.com/apple/swift-nio-ssl", exact: "2.37.6"),
+        .package(url: "https://github.com/apple/swift-certificates", exact: "1.21.1"),
+        .package(url: "https://github.com/apple/swift-asn1", exact: "1.7.4"),
+        .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0", traits: []),
+        .package(url: "https://github.com/apple/swift-nio-http2", exact: "1.46.0"),
+        .package(url: "https://github.com/apple/swift-algorithms", exact: "1.2.1"),
+        .package(url: "https://github.com/swiftlang/swift-subprocess", exact: "1.0.2", traits: []),
+        .package(url: "https://github.com/vapor/jwt-kit", exact: "5.7.1"),
+        .package(url: "https://github.com/apple/swift-atomics", exact: "1.3.0"),
+        .package(url: "https://github.com/apple/swift-numerics", exact: "1.1.1"),
+        .package(url: "https://github.com/apple/swift-system", exact: "1.8.1"),
     ],
     targets: targets,
     swiftLanguageModes: [.v6]

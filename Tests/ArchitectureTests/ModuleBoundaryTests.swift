@@ -84,7 +84,7 @@ private enum Boundaries {
                 "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto", "Kubernetes",
                 "MVCC", "Presentation", "Recovery", "StorageFiles",
             ],
-            "Manual": [], "Kubernetes": ["History"], "Presentation": ["History", "Kubernetes", "MVCC"],
+            "CCommit": [], "Manual": ["CCommit"], "Kubernetes": ["History"], "Presentation": ["History", "Kubernetes", "MVCC"],
             "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [],
             "etclite": ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"],
         ]

@@ -1,3 +1,4 @@
+import Manual
 import Testing
 
 @testable import Server
@@ -208,7 +209,9 @@ struct BootstrapTests {
         #expect(
             outcome.notices == [
                 "I | etcdmain: etcd Version: 3.7.1",
-                "I | etcdmain: etclite Version: 0.1.0",
+                "I | etcdmain: etclite Version: \(BuildVersion.etclite)",
+                "I | etcdmain: Git SHA: \(BuildVersion.commit)",
+                "W | etcdmain: this build is unoptimized, slow, and has test hooks; for real use, install a release or use tools/run --release",
                 "I | embed: name = solo",
                 "I | embed: data dir = /var/lib/x",
                 "I | embed: member dir = /var/lib/x/member",

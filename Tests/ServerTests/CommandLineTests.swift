@@ -110,12 +110,12 @@ struct CommandLineTests {
         }
     }
 
-    @Test("The version has four lines, the first as in etcd")
+    @Test("The version has five lines, the first as in etcd")
     func versionStartsWithEtcdLine() {
         let outcome = LaunchResult(["--version"])
         #expect(outcome.code == 0)
         #expect(outcome.stdout.hasPrefix("etcd Version: 3.7.1\n"))
-        #expect(outcome.stdout.split(separator: "\n").count == 4)
+        #expect(outcome.stdout.split(separator: "\n").count == 5)
         #expect(outcome.stderr.isEmpty)
     }
 

@@ -40,7 +40,7 @@ struct Etcliteutl: ParsableCommand {
             defrag and version.
             Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
             """,
-        version: "etcliteutl version: \(BuildVersion.etclite)",
+        version: "etcliteutl version: \(BuildVersion.etclite)\nGit SHA: \(BuildVersion.commit)",
         subcommands: [
             StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
             UsageCommand.self, CheckCommand.self, BackupCommand.self,

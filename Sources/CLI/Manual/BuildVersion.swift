@@ -1,17 +1,32 @@
+import CCommit
+
 /// The version numbers of this build, all in one place.
 package enum BuildVersion {
     /// The etcd release whose API and behaviour etclite follows. Clients and scripts compare it; `--etcd-version` overrides what
     /// clients see.
     package static let etcdCompatibility = "3.7.1"
 
-    /// The release of this program, `major.minor.patch`.
-    package static let etclite = "0.1.0"
+    /// The release of this program, as a semantic version.
+    package static let etclite = "1.0.0-rc.1"
 
-    /// The output of `--version`: four lines, the first as etcd prints it.
+    /// The commit, followed by `-dirty` if files were changed; `unknown` unless a script in `tools/` made the build.
+    package static let commit = String(cString: etclite_commit())
+
+    /// False for the build that `tools/run` and the tests share.
+    package static var isOptimized: Bool {
+        #if FAILPOINTS
+            false
+        #else
+            true
+        #endif
+    }
+
+    /// The output of `--version`: etcd prints the first line, and `Git SHA`, in the same form.
     package static var text: String {
         """
         etcd Version: \(etcdCompatibility)
         etclite Version: \(etclite)
+        Git SHA: \(commit)
         Swift Version: \(swift)
         OS/Arch: \(platform)
 

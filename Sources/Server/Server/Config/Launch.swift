@@ -133,7 +133,13 @@ private struct LaunchAttempt {
         var lines = [
             StartupLogEvent(.info, "etcdmain", "etcd Version: \(BuildVersion.etcdCompatibility)"),
             StartupLogEvent(.info, "etcdmain", "etclite Version: \(BuildVersion.etclite)"),
+            StartupLogEvent(.info, "etcdmain", "Git SHA: \(BuildVersion.commit)"),
         ]
+        if !BuildVersion.isOptimized {
+            let text =
+                "this build is unoptimized, slow, and has test hooks; for real use, install a release or use tools/run --release"
+            lines.append(StartupLogEvent(.warning, "etcdmain", text))
+        }
         if !settings.isGiven("data-dir") {
             lines.append(
                 StartupLogEvent(
