@@ -11,7 +11,7 @@ import Synchronization
 
 /// Sends one chunk each to many sockets. Most of the cost of a watch event is the kernel's work per packet, so for a large
 /// fan-out a second thread shares the writes. The event loop does its part and then blocks until that thread has finished.
-/// Measured: one event reaches 5,000 streams in 53 ms instead of 76 (docs/benchmarks.md).
+/// Measured: one event reaches 5,000 streams in 53 ms instead of 76.
 enum FanOutSender {
     struct SocketWrite: Sendable {
         var descriptor: CInt

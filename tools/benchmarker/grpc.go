@@ -17,13 +17,15 @@ import (
 // A message is an encoded protobuf message.
 type message []byte
 
-// encode returns a message with the fields 1, 2 and so on.
+// encode returns a message with the fields 1, 2 and so on. It skips a field that is nil.
 func encode(fields ...any) (m message) {
 	for i, field := range fields {
 		tag := byte(i+1) << 3
 		switch value := field.(type) {
 		case int:
 			m = binary.AppendUvarint(append(m, tag), uint64(value))
+		case message:
+			m = append(binary.AppendUvarint(append(m, tag|2), uint64(len(value))), value...)
 		case string:
 			m = append(binary.AppendUvarint(append(m, tag|2), uint64(len(value))), value...)
 		}
@@ -122,10 +124,11 @@ func (c connection) call(method string, request message) (response message, err 
 	return response, err
 }
 
-// responseSize makes a call and discards the response.
+// responseSize makes a call and discards its responses.
 func (c connection) responseSize(method string, request message) (size int64, err error) {
-	err = c.exchange(method, bytes.NewReader(request.framed()), func(input io.Reader, expected int) (err error) {
-		size, err = io.CopyN(io.Discard, input, int64(expected))
+	err = c.exchange(method, bytes.NewReader(request.framed()), func(input io.Reader, expected int) error {
+		count, err := io.CopyN(io.Discard, input, int64(expected))
+		size += count
 		return err
 	})
 	return size, err

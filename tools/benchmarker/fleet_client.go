@@ -70,7 +70,13 @@ func (c *client) keepAlive(member connection) error {
 			}
 			time.Sleep(pause)
 		}
-	}, func(message) error { return nil })
+	}, func(response message) error {
+		const remainingSeconds = 3
+		if response.number(remainingSeconds) <= 0 {
+			countFailure(fmt.Errorf("a lease has expired"))
+		}
+		return nil
+	})
 }
 
 // watch resumes each watch after its last event, as etcd's client does, and checks that no event is missing or repeated.
@@ -82,7 +88,7 @@ func (c *client) watch(member connection, isWatching *atomic.Bool) error {
 		if start > 0 {
 			start++
 		}
-		creations = append(creations, encode(string(encode(name+"/", name+"0", start))).framed()...)
+		creations = append(creations, encode(encode(name+"/", name+"0", start)).framed()...)
 	}
 	byID := map[int]*watch{}
 	return member.stream("Watch/Watch", func(requests io.Writer) { requests.Write(creations) }, func(response message) error {

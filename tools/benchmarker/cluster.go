@@ -1,0 +1,155 @@
+package main
+
+import (
+	"fmt"
+	"log"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+)
+
+// Outgoing connections come from 127.0.0.1, so they cannot take a port of this address while its server is down.
+const serverHost = "127.0.0.2"
+
+func program(name string) string {
+	if name == "etcd" {
+		return *etcdFile
+	}
+	return *binDirectory + "/" + name
+}
+
+func scratch(name string) string { return current.Directory + "/" + name }
+
+func output(file string, arguments ...string) string {
+	text, err := exec.Command(file, arguments...).CombinedOutput()
+	check(err == nil, "%s: %v: %s", file, err, text)
+	return string(text)
+}
+
+// megabytes reads a size from a file of /proc.
+func megabytes(path, name string) float64 {
+	return must(strconv.ParseFloat(strings.TrimSuffix(field(readFile(path), name), " kB"), 64)) * 1024 / 1e6
+}
+
+func freeAddresses(count int) (addresses []string) {
+	for len(addresses) < count {
+		listener := must(net.Listen("tcp", serverHost+":0"))
+		defer listener.Close()
+		addresses = append(addresses, listener.Addr().String())
+	}
+	return addresses
+}
+
+// A process is a server. The run fails if it exits unasked.
+type process struct {
+	*os.Process
+	isStopping, hasExited atomic.Bool
+}
+
+func startProcess(name string, arguments ...string) *process {
+	command, messages := exec.Command(program(name), arguments...), must(os.CreateTemp(current.Directory, "log"))
+	command.Stdout, command.Stderr, command.SysProcAttr = messages, messages, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	must(0, command.Start())
+	p := &process{Process: command.Process}
+	go func() {
+		if err := command.Wait(); !p.isStopping.Load() {
+			log.Fatalf("%s%s has exited: %v", output("tail", "-n", "20", messages.Name()), name, err)
+		}
+		p.hasExited.Store(true)
+	}()
+	return p
+}
+
+func (p *process) stop(signal syscall.Signal) {
+	p.isStopping.Store(true)
+	must(0, p.Signal(signal))
+	await(p.hasExited.Load)
+}
+
+func (p *process) memory(kind string) float64 {
+	return megabytes(fmt.Sprintf("/proc/%d/status", p.Pid), kind)
+}
+
+type member struct {
+	*process
+	url, httpAddress, directory string
+	flags                       []string
+	connections                 [4]connection
+}
+
+// clientFlags returns the flags with which etclitectl and etcliteutl reach the member.
+func (m *member) clientFlags() []string {
+	return []string{"--endpoints", m.url, "--cacert", scratch("ca.pem"), "--cert", scratch("cert.pem"), "--key", scratch("key.pem")}
+}
+
+// connect returns once the member serves reads on new connections.
+func (m *member) connect() {
+	for i := range m.connections {
+		m.connections[i] = newConnection(m.url, sharedIdentity, nil)
+		await(func() bool {
+			_, err := m.connections[i].call("KV/Range", encode("absent"))
+			return err == nil
+		})
+	}
+}
+
+func (m *member) isLeader() bool {
+	const header, memberID, leader = 1, 2, 4
+	status := m.connections[0].do("Maintenance/Status", nil)
+	return status.number(leader) == status.child(header).number(memberID)
+}
+
+type cluster []*member
+
+func startCluster(server string, count int, flags ...string) (c cluster) {
+	addresses, peers := freeAddresses(3*count), []string{}
+	for i := 0; i < count; i++ {
+		peers = append(peers, fmt.Sprintf("m%d=https://%s", i, addresses[i]))
+	}
+	for i := range peers {
+		name, peerURL, _ := strings.Cut(peers[i], "=")
+		m := &member{url: "https://" + addresses[count+i], httpAddress: addresses[2*count+i], directory: scratch(name)}
+		m.flags = []string{
+			"--name", name, "--data-dir", m.directory, "--initial-cluster", strings.Join(peers, ","),
+			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--quota-backend-bytes", fmt.Sprint(1 << 40),
+			"--listen-client-urls", m.url, "--advertise-client-urls", m.url,
+			// On a TLS port that also serves HTTP, etcd would pass gRPC through Go's slower HTTP server.
+			"--listen-client-http-urls", "https://" + m.httpAddress,
+		}
+		for _, prefix := range []string{"--", "--peer-"} {
+			m.flags = append(m.flags, prefix+"client-cert-auth", prefix+"trusted-ca-file", scratch("ca.pem"),
+				prefix+"cert-file", scratch("cert.pem"), prefix+"key-file", scratch("key.pem"))
+		}
+		c = append(c, m)
+	}
+	syncDisk()
+	c.start(server, flags...)
+	return c
+}
+
+// start returns once each member serves linearizable reads. The leader is then the first member.
+func (c cluster) start(server string, flags ...string) {
+	for _, m := range c {
+		m.process = startProcess(server, append(m.flags, flags...)...)
+	}
+	for _, m := range c {
+		m.connect()
+	}
+	for i, m := range c {
+		if m.isLeader() {
+			c[0], c[i] = m, c[0]
+		}
+	}
+}
+
+// connection spreads clients over the members and their connections.
+func (c cluster) connection(client int) connection {
+	m := c[client%len(c)]
+	return m.connections[client/len(c)%len(m.connections)]
+}
+
+func (c cluster) revision() int { return c.connection(0).do("KV/Range", encode("absent")).revision() }
