@@ -1,26 +1,26 @@
-# Build:  podman build -t etclite .
-# Run:    podman run -p 127.0.0.1:2379:2379 -v etclite:/var/lib/etclite etclite \
-#             --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379
-#
-# Without those flags the server listens only on the container's loopback interface. SECURITY.md explains what to set up before
-# exposing a port.
-
-FROM docker.io/library/swift:6.3-bookworm AS build
-WORKDIR /src
-COPY . .
-# Installs the headers of SQLite, libyaml, libxcrypt, libzstd and zlib, and links the Swift runtime statically.
-RUN tools/install --prefix /opt/etclite
-
-FROM docker.io/library/debian:bookworm-slim
+# Build it with tools/image, which provides a minimal Debian root and the installed program. See docs/install.md.
+FROM scratch
+ADD debian.tar /
+ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libcrypt1 libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 zlib1g \
-    && rm -rf /var/lib/apt/lists/* \
-    && useradd --uid 10001 --user-group --home-dir /var/lib/etclite --shell /usr/sbin/nologin etclite \
-    && install -d -o etclite -g etclite -m 0700 /var/lib/etclite
-COPY --from=build /opt/etclite/bin/ /usr/local/bin/
-USER 10001:10001
+    && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
+        ca-certificates libcrypt1 libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 sqlite3 zlib1g \
+    && apt-get clean \
+    && rm -rf /var/lib/apt/lists/* /var/log/* /usr/share/info /usr/share/locale /usr/share/man \
+    && useradd --uid 10001 --user-group --no-log-init --home-dir /var/lib/etclite --shell /usr/sbin/nologin etclite \
+    && install -d -o etclite -g etclite -m 0755 /var/lib/etclite
+COPY installed/ /usr/local/
+
+ARG VERSION
+ARG REVISION
+LABEL org.opencontainers.image.title=etclite \
+    org.opencontainers.image.description="etcd-compatible distributed key-value store built on SQLite" \
+    org.opencontainers.image.version=$VERSION \
+    org.opencontainers.image.revision=$REVISION
+
+# As in etcd's image, there is no ENTRYPOINT and no USER: kubeadm's files belong to root, and its cluster configuration cannot
+# name a user. Everywhere else, run the image as 10001:10001.
 # The default data directory is <name>.etcd in the working directory.
 WORKDIR /var/lib/etclite
-VOLUME /var/lib/etclite
 EXPOSE 2379 2380
-ENTRYPOINT ["etclite"]
+CMD ["etclite"]
