@@ -133,6 +133,17 @@ class ControlPlane:
         self.follow(start)
 
 
+def unfinished_import_can_be_undone(plane):
+    plane.follow(*documented("Change the manifests"), [plane.first])
+    pod = plane.first.pods["etcd"]
+    wait_until("the member waits", lambda: "waiting for a majority" in pod.log.read_text())
+    assert pod.passes("livenessProbe") and not pod.passes("readinessProbe")
+    _, stop_api, _, stop_store, _, start = documented("Go back to etcd")
+    for block in (stop_api, stop_store, *documented("Undoing an import"), start):
+        plane.follow(block, [plane.first])
+    plane.check("abandoned", is_etclite=False)
+
+
 def undo_returns_to_the_import(plane):
     before = plane.expected
     plane.migrate("imported")
@@ -206,6 +217,7 @@ def export_keeps_later_writes(plane):
 def test(network, image, programs):
     plane = ControlPlane(network, image, programs)
     plane.check("initialised", is_etclite=False)
+    unfinished_import_can_be_undone(plane)
     undo_returns_to_the_import(plane)
     plane.migrate("imported-again")
     objects_survive_a_crash(plane)
@@ -213,5 +225,6 @@ def test(network, image, programs):
     node_resets_and_joins(plane)
     etcd_leaves_our_files_alone(plane)
     export_keeps_later_writes(plane)
+    plane.migrate("imported-after-export")
     for node in plane.nodes:
         node.kill()

@@ -105,7 +105,8 @@ class Node(Host):
         annotations = pod["metadata"].get("annotations", {}) | {f"kubernetes.io/config.{key}": digest for key in ("hash", "mirror")}
         metadata = pod["metadata"] | {"name": name, "annotations": annotations}
         self.shell(
-            f"""kubectl replace --force --grace-period 0 --validate=false -f -
+            f"""kubectl -n kube-system delete pod {name} --force --ignore-not-found
+            kubectl create --validate=false -f -
             kubectl -n kube-system patch pod {name} --subresource status -p 'status: {{phase: Running}}'""",
             json.dumps(pod | {"metadata": metadata, "spec": pod["spec"] | {"nodeName": self.name}}),
         )
