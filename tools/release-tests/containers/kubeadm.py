@@ -54,6 +54,7 @@ class ControlPlane:
         self.nodes = [self.first] + [Node(network, name, programs, ["etcd"]) for name in ("node-2", "node-3")]
         (self.variables,) = documented("Name the image")
         name = self.first.shell(self.variables + "echo $repository/etcd:$tag")
+        assert name.endswith(":10" + image.name.split(":")[1]), f"docs/migration.md must have the tag for {image.name}"
         for node in self.nodes:
             node.registry[name] = image
         for node in self.nodes[1:]:

@@ -87,7 +87,7 @@ class Node(Host):
             self.pods.popitem()[1].stop("KILL")
 
     def wait_until_ready(self):
-        for component, pod in self.pods.items():
+        for component, pod in sorted(self.pods.items()):
             wait_until(f"{component} is ready on {self.name}", pod.is_ready)
 
     def mirror(self):
