@@ -229,7 +229,7 @@ def restore(name, tool, server, source, expected):
 
 class RollingUpgrade:
     def __init__(self):
-        self.archive = WORK / "archive"
+        self.archive, self.index_before_finalizing = WORK / "archive", 0
         flags = ["--snapshot-count=100", "--snapshot-catchup-entries=100", "--archive-interval=5s", "--archive-dir", self.archive]
         self.members = start_cluster({"a": OLD, "b": OLD, "c": OLD}, flags)
         self.load = Load(self.members)
@@ -293,6 +293,7 @@ class RollingUpgrade:
         step("finalize; b dies within its migration, c before it has the entry, and a just after its response")
         make_leader(a, self.members)
         wait_until_finalizable(a)
+        self.index_before_finalizing = int(a.status()["raftIndex"])
         c.process.send_signal(signal.SIGSTOP)
         assert a.upgrade(format=2)["format"] == 2
         c.stop(signal.SIGKILL)
@@ -334,9 +335,10 @@ class RollingUpgrade:
             assert is_migrated(member.raft_log)
         assert {is_migrated(path) for path in b.directory.glob("member/history/log-*.db")} == {False, True}
         run(NEW / "etcliteutl", "verify", self.archive)
-        # With only the first base snapshot left, the replay must cross the change of format.
-        for base in sorted(self.archive.glob("*/base-*"))[1:]:
-            base.unlink()
+        # Without the later base snapshots, the replay must cross the change of format.
+        for base in self.archive.glob("*/base-*"):
+            if int(base.name.split("-")[1]) > self.index_before_finalizing:
+                base.unlink()
         restored = restore("from-archive", NEW, NEW, ["--archive", self.archive], keys)
         notes = {query(member.state, "SELECT max(entry) FROM notes") for member in (a, b, c, restored)}
         assert len(notes) == 1 and None not in notes, f"the entries of the new kind had different effects: {notes}"
@@ -382,17 +384,18 @@ def race():
     z.stop()
     z.start(NEW)
     make_leader(x, members)
-    wait_until_finalizable(x)
     wait("the new etcd version", lambda: y.call("/version", method="GET")["etcdcluster"] == "3.99.0")
-    with contextlib.closing(sqlite3.connect(y.raft_log, timeout=30)) as lock:
-        lock.execute("BEGIN IMMEDIATE")
-        z.process.send_signal(signal.SIGSTOP)
-        with contextlib.suppress(Unavailable):
-            x.call("/etclite/upgrade", {"format": 2}, seconds=1)
-        wait("the entry", lambda: query(x.raft_log, "SELECT count(*) FROM log WHERE kind = 2 AND operation = 7"))
-        z.stop(signal.SIGKILL)
-        z.spawn(OLD)
-        wait("z to reject the entry", lambda: "cannot apply it" in z.log.read_text())
+    # The commit waits for this slow disk.
+    y.stop()
+    y.start(NEW, failpoint="log.append.begin:10000ms")
+    wait_until_finalizable(x)
+    z.process.send_signal(signal.SIGSTOP)
+    with contextlib.suppress(Unavailable):
+        x.call("/etclite/upgrade", {"format": 2}, seconds=1)
+    wait("the entry", lambda: query(x.raft_log, "SELECT count(*) FROM log WHERE kind = 2 AND operation = 7"))
+    z.stop(signal.SIGKILL)
+    z.spawn(OLD)
+    wait("z to reject the entry", lambda: "cannot apply it" in z.log.read_text())
     z.expect_exit("the cluster has a newer format")
     z.start(NEW)
     assert z.upgrade()["format"] == 2
