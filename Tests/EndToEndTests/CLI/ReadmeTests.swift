@@ -27,8 +27,10 @@ struct ReadmeTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("default.etcd"))
         let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
-        let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
-        let environment = ["PATH": "\(bin):\(path)", "no_proxy": "127.0.0.1"]
+        // As `tools/run` leaves it.
+        try FileManager.default.createDirectory(atPath: testDir(".build"), withIntermediateDirectories: true)
+        try FileManager.default.createSymbolicLink(atPath: testDir(".build/programs"), withDestinationPath: bin)
+        let environment = ["no_proxy": "127.0.0.1"]
         // Each command gets a new shell, which first repeats the session's exports.
         var prelude = "cd '\(testDir.path)'\n"
         for step in steps {
