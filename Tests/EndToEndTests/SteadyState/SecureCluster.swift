@@ -4,7 +4,7 @@ import TestSupport
 
 /// Three members as in production: with mutual TLS on both ports, authentication, automatic compaction and a pruned archive.
 final class SecureCluster {
-    enum Fault: CaseIterable { case kill, killTwo, restart, pause, cutInbound, stallInbound, cutAll, administration }
+    enum Fault: CaseIterable { case kill, killTwo, outage, restart, pause, cutInbound, stallInbound, cutAll, administration }
 
     private(set) var members: [EncryptedMember] = []
     let archive: String
@@ -23,9 +23,11 @@ final class SecureCluster {
             member.initialCluster = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
             member.flags += [
                 "--archive-dir=\(archive)", "--archive-interval=\(max(1, retention / 15))s", "--archive-retention=\(retention)s",
-                "--history-retention=\(retention)s", "--auto-compaction-retention=\(retention)s", "--auth-token-ttl=\(retention)",
+                "--history-retention=\(retention)s",  "--auth-token-ttl=\(retention)",
                 "--bcrypt-cost=4", "--io-threads=2",
-                // Some faults then end with a snapshot.
+                // As in etcd, a restarted leader does not compact for one retention, so a long one would make the size erratic.
+                "--auto-compaction-retention=20s",
+                // An outage then ends with a snapshot.
                 "--snapshot-count=1000", "--snapshot-catchup-entries=100",
                 // Healing would hide corruption.
                 "--auto-heal=false",
@@ -47,10 +49,10 @@ final class SecureCluster {
 
     /// Returns when the fault is over.
     func inject(_ fault: Fault, seconds: Double, using generator: inout SeededGenerator) throws {
-        func hold() { usleep(UInt32(seconds * 1e6)) }
+        func hold() { usleep(UInt32((fault == .outage ? 45 : seconds) * 1e6)) }
         let (any, mortal) = (generator.pick(members), Array(members.dropFirst()))
         switch fault {
-        case .kill, .killTwo, .restart:
+        case .kill, .killTwo, .outage, .restart:
             let victims = fault == .killTwo ? mortal : [generator.pick(mortal)]
             for member in victims {
                 if fault == .restart { try member.stop() } else { member.child?.kill() }

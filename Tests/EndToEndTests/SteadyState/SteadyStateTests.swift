@@ -70,9 +70,17 @@ struct SteadyStateTests {
 
     private func sample(_ cluster: SecureCluster) throws -> [Double] {
         let process = try #require(cluster.survivor.child)
-        let counts = ["fd", "task"].map { Double(Files.names("/proc/\(process.pid)/\($0)").count) }
+        let counts = [Double(descriptors(of: process)), Double(Files.names("/proc/\(process.pid)/task").count)]
         let disks = ([cluster.archive] + cluster.members.map(\.directory)).map { Double(bytes(below: $0)) / 0x1p20 }
         return [Double(try process.bytes(of: .anonymous)) / 0x1p20] + counts + disks
+    }
+
+    /// SQLite keeps the descriptors of closed connections for reuse, so those of `tree.db` step up to the size of the read pools
+    /// at the first burst of reads, whenever that comes. Only those beyond that size count.
+    private func descriptors(of process: Child) -> Int {
+        let directory = "/proc/\(process.pid)/fd/"
+        let files = Files.names(directory).compactMap { try? FileManager.default.destinationOfSymbolicLink(atPath: directory + $0) }
+        return files.count - min(40, files.count { $0.hasSuffix("/tree.db") })
     }
 
     private func bytes(below path: String) -> Int {
