@@ -69,7 +69,8 @@ struct DocumentationTests {
 
     @Test("The search finds cited names and paths, but not variables or patterns")
     func citationSearchSkipsOtherCode() {
-        let text = "`Replica`, `Reads.read`. `TMPDIR` `Type=notify` `a`Word`b` tools/run. `tools/x-*` /usr/tools/y\n```\nWord\n```"
+        let text =
+            "`Replica`, `Reads.read`. `TMPDIR` `Type=notify` `a`Word`b` tools/run. `tools/x-*` /usr/tools/y\n```\nWord\n```"
         let file = SearchableFile(path: "sample", bytes: Array(text.utf8))
         #expect(file.citedNames == ["Replica", "Reads.read"] && file.citedPaths == ["tools/run"])
     }

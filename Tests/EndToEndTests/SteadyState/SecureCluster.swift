@@ -23,7 +23,7 @@ final class SecureCluster {
             member.initialCluster = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
             member.flags += [
                 "--archive-dir=\(archive)", "--archive-interval=\(max(1, retention / 15))s", "--archive-retention=\(retention)s",
-                "--history-retention=\(retention)s",  "--auth-token-ttl=\(retention)",
+                "--history-retention=\(retention)s", "--auth-token-ttl=\(retention)",
                 "--bcrypt-cost=4", "--io-threads=2",
                 // As in etcd, a restarted leader does not compact for one retention, so a long one would make the size erratic.
                 "--auto-compaction-retention=20s",

@@ -79,7 +79,9 @@ struct SteadyStateTests {
     /// at the first burst of reads, whenever that comes. Only those beyond that size count.
     private func descriptors(of process: Child) -> Int {
         let directory = "/proc/\(process.pid)/fd/"
-        let files = Files.names(directory).compactMap { try? FileManager.default.destinationOfSymbolicLink(atPath: directory + $0) }
+        let files = Files.names(directory).compactMap {
+            try? FileManager.default.destinationOfSymbolicLink(atPath: directory + $0)
+        }
         return files.count - min(40, files.count { $0.hasSuffix("/tree.db") })
     }
 
