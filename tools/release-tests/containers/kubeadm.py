@@ -130,7 +130,12 @@ class ControlPlane:
         if keeps_writes:
             self.export(export)
         self.follow(stop_store)
-        self.follow(restore if keeps_writes else documented("Undoing an import")[0])
+        if keeps_writes:
+            self.follow(restore)
+        else:
+            # As after a kill between the import's two renames.
+            self.nodes[1].shell("cd /var/lib/etcd; mv member member.import")
+            self.follow(*documented("Undoing an import"))
         self.follow(start)
 
 

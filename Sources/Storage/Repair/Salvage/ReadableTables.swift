@@ -1,4 +1,3 @@
-import Members
 import SQLite
 import StorageFiles
 
@@ -12,7 +11,7 @@ final class ReadableTables {
 
     /// Has an open transaction that is never committed.
     let connection: Connection
-    /// The `FormatVersion` of the file; the latest if that is unreadable.
+    /// The `FormatVersion` of the file; 1 if that is unreadable, and `schema_migrations` then has a gap.
     let format: Int
     /// The row of the table `backup`, if the file is a backup.
     private(set) var manifest: [StoredValue]?
@@ -25,14 +24,19 @@ final class ReadableTables {
     init(of path: String, scratch: String, progress: ProgressReport?) throws(StorageError) {
         let file = try PageFile(path)
         let walker = BTreeWalker(file)
-        let (roots, isSchemaComplete) = try ReadableTables.rootPages(walker)
+        // `Migrator.apply` records the number in `user_version`, except in format 1.
+        let headerNumber = file.page(1).map { header in
+            header[60..<62].elementsEqual("et".utf8) ? Int(header[62]) << 8 | Int(header[63]) : 0
+        }
+        let (roots, isSchemaComplete) = try ReadableTables.rootPages(
+            walker, format: Schema.format(ofState: headerNumber ?? 0) ?? 1)
         guard !isSchemaComplete || roots["schema_migrations"] != nil else {
             throw .rejected("\(path) is not an etclite state database or backup; name a data directory or a backup")
         }
-        var number = 0
-        if let root = roots["schema_migrations"] { number = try ReadableTables.requireKnownSchema(walker, root, path) }
-        format = Schema.format(ofState: number) ?? FormatVersion.latest
+        let number = try ReadableTables.schemaNumber(walker, roots["schema_migrations"]) ?? headerNumber
+        format = try ReadableTables.requireKnownFormat(number ?? 0, path)
         connection = try ReadableTables.makeDatabase(scratch, format: format)
+        if number == nil { gapsByTable["schema_migrations"] = [Gap(after: nil, before: nil)] }
         if let root = roots["backup"] { try walker.walk(root) { manifest = $0 } }
         try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
         for table in try ReadableTables.tables(in: connection).keys.sorted() where table != "schema_migrations" {
@@ -135,7 +139,9 @@ final class ReadableTables {
 
     /// Root pages are numbered in the order of their creation, so the migrations and `VACUUM` each give one layout. If part of
     /// the schema is unreadable, the layout that the remaining rows identify supplies the rest.
-    private static func rootPages(_ walker: BTreeWalker) throws(StorageError) -> (roots: [String: UInt32], isComplete: Bool) {
+    private static func rootPages(_ walker: BTreeWalker, format: Int) throws(StorageError) -> (
+        roots: [String: UInt32], isComplete: Bool
+    ) {
         var (roots, isComplete) = ([String: UInt32](), true)
         try walker.walk(1) { row in
             guard let row, row.count == 5, let root = row[3].integer else {
@@ -147,7 +153,7 @@ final class ReadableTables {
             }
         }
         guard !isComplete else { return (roots, true) }
-        let reference = try makeDatabase(":memory:", format: FormatVersion.latest)
+        let reference = try makeDatabase(":memory:", format: format)
         let migrated = try tables(in: reference)
         try mapErrors { () throws(SQLiteError) in try reference.execute("VACUUM") }
         let layouts = [migrated, try tables(in: reference)].filter { layout in
@@ -157,15 +163,21 @@ final class ReadableTables {
         return (roots, false)
     }
 
-    private static func requireKnownSchema(_ walker: BTreeWalker, _ root: UInt32, _ path: String) throws(StorageError) -> Int {
-        var version = 0
-        try walker.walk(root) { version = max(version, Int($0?.first?.integer ?? 0)) }
+    /// Nil if the table is unreadable.
+    private static func schemaNumber(_ walker: BTreeWalker, _ root: UInt32?) throws(StorageError) -> Int? {
+        guard let root else { return nil }
+        var last: Int64?
+        try walker.walk(root) { last = $0?.first?.integer }
+        return last.map { Int($0) }
+    }
+
+    private static func requireKnownFormat(_ version: Int, _ path: String) throws(StorageError) -> Int {
         let known = Schema.state.last?.number ?? 0
         guard version == 0 || Schema.state.contains(where: { $0.number == version }) else {
             throw .rejected(
                 "\(path) has schema number \(version), but this version reads state databases up to number \(known); "
                     + "name a data directory or a backup, and use the version that wrote it")
         }
-        return version
+        return Schema.format(ofState: version) ?? 1
     }
 }

@@ -110,6 +110,10 @@ package final class StateSalvage {
         let omitted = try markOmittedEntries()
         report.losses = try keys.losses()
         report.losses.problems = problems + omitted + verificationProblems
+        if !tables.isComplete("schema_migrations") {
+            report.losses.problems.append(
+                "the file's format is unreadable, so it was read as format 1: any data that only a later format has is missing")
+        }
         return report
     }
 
