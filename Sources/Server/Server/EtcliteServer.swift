@@ -17,6 +17,8 @@ package enum EtcliteServer {
             FileOutput.write(stdout, to: STDOUT_FILENO)
             FileOutput.write(stderr, to: STDERR_FILENO)
             exit(code)
+        case .run(let configuration, let notices) where configuration.isImportDryRun:
+            exit(ImportDryRun.run(configuration, notices: notices))
         case .run(let configuration, let notices):
             // Block the signals before any thread exists, so that all threads inherit the mask and only the main thread receives
             // them.

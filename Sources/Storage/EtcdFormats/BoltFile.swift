@@ -7,6 +7,7 @@ package final class BoltFile {
     private let pageBytes: Int
     /// The page of the root bucket, which contains all other buckets.
     private let root: UInt64
+    private let transaction: UInt64
     private var pageCount: Int { file.bytes / pageBytes }
     package var path: String { file.path }
 
@@ -24,9 +25,11 @@ package final class BoltFile {
     }
 
     /// Opens the file. Throws if a running etcd holds its lock.
-    package init(_ path: String) throws(EtcdFormatError) {
+    ///
+    /// - Parameter locks: If false, etcd may be running, and what was read is valid only if `isCurrent` holds afterwards.
+    package init(_ path: String, locks: Bool = true) throws(EtcdFormatError) {
         file = try InputFile(path)
-        guard file.lock() else {
+        guard !locks || file.lock() else {
             throw .rejected("etcd is running on \(path); stop it first, or take a snapshot with `etcdctl snapshot save`")
         }
         // bbolt writes two meta pages alternately, so a torn write corrupts only one. The offset of the second depends on the
@@ -41,8 +44,13 @@ package final class BoltFile {
         guard let newest = metas.max(by: { $0.transaction < $1.transaction }) else {
             throw .corrupt(file: path, location: "both meta pages", reason: "neither is valid")
         }
-        (pageBytes, root) = (newest.pageBytes, newest.root)
+        (pageBytes, root, transaction) = (newest.pageBytes, newest.root, newest.transaction)
         bytesInUse = min(Int(clamping: newest.pages), file.bytes / pageBytes) * pageBytes
+    }
+
+    /// Whether nothing was committed since the file was opened. bbolt never overwrites a page of its latest commit.
+    var isCurrent: Bool {
+        (try? BoltFile(path, locks: false)).map { $0.transaction == transaction && $0.file.bytes == file.bytes } ?? false
     }
 
     private struct Meta {
@@ -166,6 +174,21 @@ package final class BoltFile {
             if let root { stack.append((root, 0)) }
         }
 
+        /// Moves a new cursor past all keys up to and including `key`.
+        mutating func skip(through key: ArraySlice<UInt8>) throws(EtcdFormatError) {
+            while let page = stack.last?.page {
+                // A leaf element has its flags before the position of its key.
+                let word = page.isLeaf ? 1 : 0
+                let passed = (0..<page.count).prefix { element in
+                    page.slice(element, page.word(element, word), page.word(element, word + 1))
+                        .map { !key.lexicographicallyPrecedes($0) } ?? false
+                }.count
+                stack[stack.count - 1].next = passed
+                if page.isLeaf || passed == 0 { return }
+                try descend(from: page, passed - 1)
+            }
+        }
+
         package mutating func next() throws(EtcdFormatError) -> Pair? {
             while let (page, element) = stack.last {
                 guard element < page.count else {
@@ -180,15 +203,19 @@ package final class BoltFile {
                     else { throw file.corruption("a leaf element", "it lies outside its page") }
                     return Pair(key: key, value: value, isBucket: flags == 1)
                 }
-                pagesLeft -= 1
-                guard let child: UInt64 = page.bytes.littleEndian(at: 16 + element * 16 + 8), pagesLeft > 0,
-                    stack.count < Self.maxDepth
-                else {
-                    throw file.corruption("a branch page", "the page references form a cycle")
-                }
-                stack.append((try file.page(child), 0))
+                try descend(from: page, element)
             }
             return nil
+        }
+
+        private mutating func descend(from page: Page, _ element: Int) throws(EtcdFormatError) {
+            pagesLeft -= 1
+            guard let child: UInt64 = page.bytes.littleEndian(at: 16 + element * 16 + 8), pagesLeft > 0,
+                stack.count < Self.maxDepth
+            else {
+                throw file.corruption("a branch page", "the page references form a cycle")
+            }
+            stack.append((try file.page(child), 0))
         }
     }
 }

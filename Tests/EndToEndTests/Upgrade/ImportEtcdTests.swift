@@ -106,6 +106,56 @@ struct ImportEtcdTests {
         try Run("sh", ["-c", "cd \"$0\" && find . -type f | sort | xargs cksum", directory]).text
     }
 
+    /// Runs the dry run with the ports and the directory of the node's etcd.
+    private static func dryRun(_ node: Node, _ flags: [String] = [], temporary: String) throws -> Run {
+        let member = node.member
+        let own = [
+            "--import-etcd-dry-run", "--data-dir", node.directory, "--listen-peer-urls", member.peerURL, "--listen-client-urls",
+            member.clientURL, "--advertise-client-urls", member.clientURL,
+        ]
+        return try Run(Program.server, own + node.flags + flags, environment: ["TMPDIR": temporary])
+    }
+
+    @Test func dryRunPassesBesideABusyEtcd() throws {
+        let (testDir, temporary) = (try TestDirectory(), try TestDirectory())
+        let node = try Self.etcd(["a"], in: testDir, flags: ["--backend-batch-limit", "1"])[0]
+        let writer = try Child(
+            "sh", ["-c", "while etcdctl --endpoints \"$0\" put busy $$; do :; done", node.member.clientURL],
+            environment: ["ETCDCTL_API": "3"], output: testDir("writer.log"))
+        defer { writer.kill() }
+        try node.put(20..<600)
+        let run = try Self.dryRun(node, temporary: temporary.path)
+        #expect(run.succeeded && run.text.contains("MiB free") && run.text.contains("downtime: an estimated"), "\(run.text)")
+        #expect(run.text.firstMatch(of: /revision (\d+)/).flatMap { Int($0.1) } ?? 0 > 600, "\(run.text)")
+        #expect(try writer.termination == nil && node.keys().count == 600)
+        #expect(Files.names(node.directory) == ["member"] && Files.names(temporary.path).isEmpty)
+    }
+
+    @Test func dryRunReportsAllProblemsAndChangesNothing() throws {
+        let testDir = try TestDirectory()
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        #expect(try Self.dryRun(node, temporary: testDir("missing")).termination == .exit(3))
+        try node.setAlarm("CORRUPT")
+        try node.stop()
+        try FileManager.default.createDirectory(atPath: node.directory + "/etcd-original/member", withIntermediateDirectories: true)
+        let settings = """
+            data-dir: \(node.directory)
+            import-etcd: true
+            listen-peer-urls: https://127.0.0.1:\(node.member.peerPort)
+            peer-transport-security: {auto-tls: true}
+            log-outputs: [\(testDir("missing/log")), \(node.directory)/log]
+            """
+        try settings.write(toFile: testDir("etcd.yml"), atomically: false, encoding: .utf8)
+        let files = try Self.digests(node.directory)
+        let run = try Self.dryRun(node, ["--config-file", testDir("etcd.yml")], temporary: testDir.path)
+        #expect(try run.termination == .exit(1) && Self.digests(node.directory) == files, "\(run.text)")
+        for problem in ["missing/log", "left from an earlier import", "CORRUPT alarm"] { #expect(run.text.contains(problem)) }
+
+        try node.corrupt([0x0a, 4] + "/k/7".utf8, with: [0xff, 0xff])
+        let corrupt = try Self.dryRun(node, temporary: testDir.path)
+        #expect(corrupt.text.contains("problem: \(node.database) is corrupt"), "\(corrupt.text)")
+    }
+
     @Test("One member keeps its IDs, its keys and etcd's files; etcd then fails to start until those are put back")
     func singleMemberIsImportedAndCanGoBack() throws {
         let testDir = try TestDirectory()

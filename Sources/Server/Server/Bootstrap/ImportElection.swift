@@ -29,7 +29,7 @@ struct ImportElection {
         if files.vote.isBinding { return }
         defer { files.abandon() }
         if isForced {
-            if ImportComparison(files.vote, others: []).isMarked(files.vote.member) { throw alarmError }
+            if ImportComparison(files.vote, others: []).isMarked(files.vote.member) { throw Self.alarmError }
             return try files.takeOver(with: files.vote)
         }
         var (poll, others, isDisputed) = (makePoll(), [ImportVote](), false)
@@ -54,7 +54,7 @@ struct ImportElection {
                     )
                 }
                 return try files.takeOver(with: vote)
-            case .alarmed: throw alarmError
+            case .alarmed: throw Self.alarmError
             case .incomplete:
                 try poll.pause(
                     silence(of: vote, others)
@@ -80,7 +80,7 @@ struct ImportElection {
         }
     }
 
-    private var alarmError: StartupError {
+    static var alarmError: StartupError {
         .fatal(
             "cannot import: etcd has a CORRUPT alarm for a member that the import needs. etcd's files are unchanged. Start etcd "
                 + "again, check or replace the members in `etcdctl alarm list`, and run: etcdctl alarm disarm")

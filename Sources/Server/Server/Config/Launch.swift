@@ -115,6 +115,11 @@ private struct LaunchAttempt {
             let sources: [(String, String?)] =
                 [("flag --\(option.name)", flag)] + variables.given(option).map { ("environment variable \($0.name)", $0.value) }
             for case (let source, let value?) in sources {
+                // Ignoring this one would start the real import.
+                if option.name == "import-etcd-dry-run", option.differsFromDefault(value: value) {
+                    settings.set(option.name, to: "true", from: .flag)
+                    continue
+                }
                 if TLSOptions.securityOptions.contains(option.name), option.differsFromDefault(value: value),
                     !option.differsFromDefault(value: settings.text(option.name))
                 {

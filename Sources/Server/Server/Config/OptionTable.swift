@@ -8,7 +8,7 @@ enum OptionTable {
     /// The flags that no etcd has.
     static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
         "history-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
-        "open-v2-keys", "open-v3-keys",
+        "open-v2-keys", "open-v3-keys", "import-etcd-dry-run",
     ])
 
     private static let byName: [String: Option] = Dictionary(
@@ -62,6 +62,10 @@ enum OptionTable {
         Option(
             "import-etcd", .boolean, "false", in: .member,
             "Convert a data directory of etcd, keep the original in it, and join the members that do the same. Has no effect on any other directory."
+        ),
+        Option(
+            "import-etcd-dry-run", .boolean, "false", in: .member,
+            "Report what would reject --import-etcd, the space that it needs and the expected downtime, and exit. etcd may be running."
         ),
         Option(
             "auto-heal", .boolean, "true", in: .member,

@@ -69,6 +69,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var forceNewCluster = false
     /// Converts a data directory of etcd.
     package var importsEtcd = false
+    package var isImportDryRun = false
     package var healsAutomatically = true
     /// The minimum pause between two passes of the scrub; 0 turns it off.
     package var scrubIntervalNanoseconds: Int64 = 30_000_000_000
@@ -247,7 +248,8 @@ extension ServerConfiguration {
         func seconds(_ name: String) -> Int { Int((Double(GoLiteral.duration(text(name)) ?? 0) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")
-        importsEtcd = settings.boolean("import-etcd")
+        isImportDryRun = settings.boolean("import-etcd-dry-run")
+        importsEtcd = settings.boolean("import-etcd") || isImportDryRun
         healsAutomatically = settings.boolean("auto-heal")
         scrubIntervalNanoseconds = GoLiteral.duration(text("scrub-interval")) ?? 0
         enableV2 = settings.boolean("enable-v2") && text("v2-deprecation") == "not-yet"

@@ -59,36 +59,19 @@ package final class InPlaceImport {
         return FileOperations.exists(directory.importRecord) ? try InPlaceImport(resuming: directory) : nil
     }
 
-    private init(surveying directory: DataDirectory, walDirectory: String?) throws(StorageError) {
+    init(surveying directory: DataDirectory, walDirectory: String?) throws(StorageError) {
         self.directory = directory
-        let kept = directory.etcdOriginal + "/member"
-        guard FileOperations.kind(kept) == nil else {
-            throw .rejected("\(kept) is left from an earlier import; move it out of \(directory.path), and start again")
-        }
-        try directory.requireUsable(walDirectory: walDirectory)
-        guard !directory.isInitialised else {
-            throw .rejected(
-                "\(directory.member) holds files of both etcd and etclite; move the outdated ones away, and start again")
-        }
-        let wal = walDirectory ?? directory.member + "/wal"
-        guard FileOperations.isDirectory(wal) else {
-            throw .rejected("etcd's WAL is not in \(wal); start with the same --wal-dir as etcd")
-        }
+        let site = ImportSite(directory, walDirectory: walDirectory)
+        if let problem = site.problems.first { throw problem }
+        let wal = site.wal
         let etcd = try EtcdImport(directory.path, skipsDigest: false, walDirectory: wal)
         let (vote, systemKeys) = try etcd.survey()
         let (member, resolved) = (FileOperations.resolved(directory.member) + "/", FileOperations.resolved(wal))
         record = Record(vote: vote, wal: resolved.hasPrefix(member) ? String(resolved.dropFirst(member.count)) : resolved)
         (self.etcd, members) = (etcd, systemKeys.members + systemKeys.removedMembers)
-        guard FileOperations.kind(directory.member) == .directory, FileOperations.sharesDisk(directory.member, directory.path)
-        else {
-            throw .rejected(
-                "\(directory.member) is a link or a mount point, so etcd's files cannot be set aside; make it a plain directory "
-                    + "in --data-dir, and start again")
-        }
-        if let walDirectory { try WALDirectory(path: walDirectory).requireVacant(for: directory) }
         record.vote.isBinding = false
         abandon()
-        try requireSpace()
+        if let problem = site.spaceProblem { throw problem }
         do throws(StorageError) {
             try FileOperations.makeDurableDirectory(directory.importingMember)
             FileOperations.copyPermissions(from: directory.member, to: directory.importingMember)
@@ -157,18 +140,6 @@ package final class InPlaceImport {
                     + "clients since the import; otherwise replace the member")
         }
         self.record = record
-    }
-
-    /// The converted state exists twice for a moment, as a backup and as the state database.
-    private func requireSpace() throws(StorageError) {
-        let snapshots = directory.member + "/snap"
-        let latest = FileOperations.names(in: snapshots).last { $0.hasSuffix(".snap") }
-        let bytes = ["db", latest].compactMap { $0.flatMap { FileOperations.size(snapshots + "/" + $0) } }.reduce(0, +)
-        let needed = 2 * (bytes >> 20) + 32
-        guard let free = FileOperations.freeBytes(directory.path).map({ $0 >> 20 }), free < needed else { return }
-        throw .rejected(
-            "the import needs \(needed) MiB of free space in \(directory.path), which has \(free) MiB; free some space, or "
-                + "start etcd again and shrink its database with etcdctl compact and etcdctl defrag")
     }
 
     /// Prepares an unfinished import for the election. Call this under the lock of the data directory.

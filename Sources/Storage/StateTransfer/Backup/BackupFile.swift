@@ -55,8 +55,7 @@ package enum BackupFile {
 
     /// Makes a backup of the state database that `makeCopy` builds, as one file without a WAL, at the path it is given.
     package static func write(
-        to path: String, identity: Identity, isDurable: Bool = true,
-        _ makeCopy: (String) throws(StorageError) -> Void
+        to path: String, identity: Identity, _ makeCopy: (String) throws(StorageError) -> Void
     ) throws(StorageError) -> CopyManifest {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
         let partial = path + ".partial"
@@ -67,7 +66,7 @@ package enum BackupFile {
             let file = try mapErrors { () throws(SQLiteError) in try Connection(partial, as: .scratch) }
             try ManifestDatabase.writeManifest(file, identity)
             file.close()
-            return try verifyAndRename(partial, as: path, isDurable: isDurable)
+            return try verifyAndRename(partial, as: path)
         } catch {
             for suffix in ["", "-wal", "-shm"] { try? FileOperations.remove(partial + suffix) }
             throw error
@@ -80,13 +79,13 @@ package enum BackupFile {
     ///   - isReplacing: Whether to replace an existing file.
     ///   - stateHash: The expected state hash; nil accepts the one in the manifest.
     package static func verifyAndRename(
-        _ partial: String, as path: String, isReplacing: Bool = false, stateHash: String? = nil, isDurable: Bool = true
+        _ partial: String, as path: String, isReplacing: Bool = false, stateHash: String? = nil
     ) throws(StorageError) -> CopyManifest {
         let manifest = try verify(partial)
         guard stateHash == nil || stateHash == manifest.stateHash else {
             throw .corrupted(file: path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
         }
-        if isDurable { try FileOperations.synchronize(partial) }
+        try FileOperations.synchronize(partial)
         Failpoint.hit("backup.before-rename")
         if isReplacing {
             try FileOperations.rename(partial, to: path)

@@ -1,0 +1,103 @@
+import Glibc
+import Raft
+import Recovery
+import StorageFiles
+
+/// `--import-etcd-dry-run`: reports what `--import-etcd` would do on this member. It binds no port, and writes only in `TMPDIR`.
+struct ImportDryRun {
+    private let configuration: ServerConfiguration
+    private var isRejected = false
+
+    /// Prints the report, and returns the exit status: 0 if nothing rejects the import, 1 if something does, 3 if that is unknown.
+    static func run(_ configuration: ServerConfiguration, notices: [StartupLogEvent]) -> Int32 {
+        var run = ImportDryRun(configuration: configuration)
+        for notice in notices where notice.level >= .warning { run.report("warning", notice.text) }
+        do {
+            try run.checkNamedFiles()
+            try run.checkDirectory()
+        } catch {
+            run.report("unfinished", "\(error)")
+            if !run.isRejected { return 3 }
+        }
+        run.report(
+            "result",
+            run.isRejected
+                ? "the import would be rejected; fix the problems above, and repeat the dry run"
+                : "nothing on this member rejects the import")
+        return run.isRejected ? 1 : 0
+    }
+
+    private func report(_ label: String, _ text: String) { FileOutput.write("\(label): \(text)\n", to: STDOUT_FILENO) }
+
+    private mutating func reject(_ reason: String) {
+        isRejected = true
+        report("problem", reason)
+    }
+
+    /// Checks the keys, certificates and log files that the flags name.
+    private mutating func checkNamedFiles() throws(StorageError) {
+        do { _ = try configuration.tokens.makeProvider() } catch { reject(error.reason) }
+        for case .file(let path) in configuration.logOutputs
+        where access(FileOperations.exists(path) ? path : FileOperations.directoryOf(path), W_OK) != 0 {
+            reject("cannot open the log output \(path): \(FileOperations.errorText(errno)); check --log-outputs")
+        }
+        // Automatic certificates are written to the data directory.
+        let scratch = try ScratchDirectory()
+        defer { withExtendedLifetime(scratch) {} }
+        var elsewhere = configuration
+        elsewhere.dataDirectory = scratch.path
+        do { _ = try Certificates(elsewhere) } catch { reject(error.reason) }
+    }
+
+    private mutating func checkDirectory() throws(StorageError) {
+        let directory = DataDirectory(path: configuration.dataDirectory)
+        guard directory.holdsEtcdFiles else {
+            return reject("\(directory.path) holds no files of etcd, so nothing would be imported; check --data-dir")
+        }
+        var status = stat()
+        if stat(directory.member, &status) == 0, status.st_uid != geteuid() {
+            report("warning", "etcd's files belong to user \(status.st_uid); to check its permissions, run this as that user")
+        }
+        let site = ImportSite(directory, walDirectory: configuration.walDirectory)
+        for problem in site.problems { reject("\(problem)") }
+        if let problem = site.spaceProblem { reject("\(problem)") }
+        report("space", "\(site.neededMiB) MiB needed in \(directory.path)" + (site.freeMiB.map { ", \($0) MiB free" } ?? ""))
+        guard site.hasWAL else { return }
+        switch try ImportRehearsal.run(at: site) {
+        case .rejected(let reason): reject(reason)
+        case .imported(let rehearsal):
+            checkData(rehearsal)
+            reportDowntime(rehearsal)
+        }
+    }
+
+    private mutating func checkData(_ rehearsal: ImportRehearsal) {
+        let vote = rehearsal.vote
+        report(
+            "data",
+            "member \(MemberID(vote.member)) of cluster \(MemberID(vote.cluster)), revision \(vote.contents.revision), "
+                + "\(rehearsal.stateBytes >> 20 + 1) MiB after the conversion")
+        for notice in rehearsal.notices { report("warning", notice) }
+        let comparison = ImportComparison(vote, others: [])
+        if configuration.forceNewCluster ? comparison.isMarked(vote.member) : comparison.verdict == .alarmed {
+            reject(ImportElection.alarmError.reason)
+        } else if comparison.isMarked(vote.member) {
+            report("warning", "etcd has marked this member CORRUPT, so it would receive the data of the others")
+        }
+    }
+
+    private func reportDowntime(_ rehearsal: ImportRehearsal) {
+        func seconds(_ time: Duration) -> String { "\((time / .milliseconds(100)).rounded(.up) / 10) s" }
+        let measured = rehearsal.conversion + rehearsal.installation
+        report("measured", "\(seconds(measured)) to import a copy in TMPDIR, once, under this host's present load")
+        guard rehearsal.vote.memberIDs.count > 1, !configuration.forceNewCluster else {
+            return report("downtime", "an estimated \(seconds(measured)), plus the time to stop etcd and start etclite")
+        }
+        // A leader is elected, and a second member verifies and installs the state as the first did.
+        let estimate = measured + .milliseconds(configuration.electionMilliseconds) + rehearsal.installation
+        report(
+            "downtime",
+            "an estimated \(seconds(estimate)), plus the time to stop etcd, start etclite, and send the converted data to the others")
+        report("unchecked", "whether the members reach each other, and have equal data; repeat the dry run on each")
+    }
+}

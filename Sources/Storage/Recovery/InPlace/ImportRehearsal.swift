@@ -1,0 +1,101 @@
+import EtcdFormats
+import Glibc
+import StorageFiles
+
+/// A real import of a temporary copy of etcd's files, which are only read, and may belong to a running etcd.
+package struct ImportRehearsal {
+    package enum Outcome {
+        case imported(ImportRehearsal)
+        /// The reason names etcd's files, not their copies.
+        case rejected(String)
+    }
+
+    package let vote: ImportVote
+    /// Warnings for the operator.
+    package let notices: [String]
+    /// The time to read and convert etcd's files, which every member spends.
+    package let conversion: Duration
+    /// The time to verify the result and make it the state database.
+    package let installation: Duration
+    package let stateBytes: Int
+
+    /// A copy can catch etcd halfway through a record, or while it removes a file. Only a rejection that repeats is the data's.
+    private static let maxAttempts = 3
+    /// Left free for the running etcd, which may share the disk.
+    private static let reserveMiB = 256
+
+    /// - Throws: If the rehearsal itself failed, which says nothing about the import.
+    package static func run(at site: ImportSite) throws(StorageError) -> Outcome {
+        for _ in 1..<maxAttempts {
+            if case .imported(let rehearsal) = try? attempt(at: site) { return .imported(rehearsal) }
+        }
+        return try attempt(at: site)
+    }
+
+    private static func attempt(at site: ImportSite) throws(StorageError) -> Outcome {
+        let scratch = try ScratchDirectory()
+        defer { withExtendedLifetime(scratch) {} }
+        let copy = ImportSite(DataDirectory(path: scratch.path), walDirectory: nil)
+        try requireSpace(toCopy: site, to: copy)
+        do throws(StorageError) {
+            // In this order, each part is at least as recent as the one before, as after a crash.
+            try copyFiles(endingIn: ".snap", from: site.snapshots, to: copy.snapshots)
+            try copyDatabase(site.snapshots + "/db", to: copy.snapshots + "/db")
+            try copyFiles(endingIn: ".snap.db", from: site.snapshots, to: copy.snapshots)
+            try copyFiles(endingIn: ".wal", from: site.wal, to: copy.wal)
+            return .imported(try ImportRehearsal(importing: copy.directory))
+        } catch {
+            switch error {
+            case .diskFull, .locked, .removed, .failed: throw error
+            case .rejected, .corrupted:
+                return .rejected("\(error)".replacing(copy.wal, with: site.wal).replacing(scratch.path, with: site.directory.path))
+            }
+        }
+    }
+
+    private init(importing directory: DataDirectory) throws(StorageError) {
+        let start = ContinuousClock.now
+        let files = try InPlaceImport(surveying: directory, walDirectory: nil)
+        (vote, conversion) = (files.vote, start.duration(to: .now))
+        var elected = files.vote
+        elected.force()
+        guard let source = elected.source else { preconditionFailure("a forced vote has a source") }
+        try files.takeOver(with: elected)
+        notices = try files.finish(from: source, clusterVersion: nil)
+        installation = start.duration(to: .now) - conversion
+        stateBytes = FileOperations.size(directory.stateDatabase) ?? 0
+    }
+
+    private static func requireSpace(toCopy site: ImportSite, to copy: ImportSite) throws(StorageError) {
+        let files = [site.snapshots, site.wal].flatMap { parent in FileOperations.names(in: parent).map { parent + "/" + $0 } }
+        let needed = files.compactMap(FileOperations.size).reduce(0, +) >> 20 + site.neededMiB + reserveMiB
+        guard let free = copy.freeMiB, free < needed else { return }
+        throw .rejected(
+            "the dry run needs \(needed) MiB in \(FileOperations.directoryOf(copy.directory.path)), which has \(free) MiB; "
+                + "set TMPDIR to a directory with more space")
+    }
+
+    private static func copyFiles(endingIn suffix: String, from source: String, to target: String) throws(StorageError) {
+        try FileOperations.makeDirectories(target)
+        for name in try FileOperations.list(source) where name.hasSuffix(suffix) {
+            try FileOperations.requireFile(source + "/" + name, followLinks: true)
+            try FileOperations.copy(source + "/" + name, to: target + "/" + name)
+        }
+    }
+
+    private static func copyDatabase(_ source: String, to target: String) throws(StorageError) {
+        guard FileOperations.exists(source) else { return }
+        try FileOperations.requireFile(source, followLinks: true)
+        let descriptor = open(target, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { throw FileOperations.makeError("cannot create \(target)", errno) }
+        defer { close(descriptor) }
+        var copy = try mappingFormatErrors { () throws(EtcdFormatError) in try LiveBoltCopy(source) }
+        while let bytes = try mappingFormatErrors({ () throws(EtcdFormatError) in try copy.next() }) {
+            try FileOperations.writeAll(bytes[...], to: descriptor, name: target)
+        }
+        let (end, beginning) = copy.finish()
+        try FileOperations.writeAll(end[...], to: descriptor, name: target)
+        lseek(descriptor, 0, SEEK_SET)
+        try FileOperations.writeAll(beginning[...], to: descriptor, name: target)
+    }
+}
