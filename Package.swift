@@ -260,7 +260,7 @@ let targets: [Target] = [
     tests(
         "PeerTransportTests",
         [
-            "TestSupport", "TestCertificates", "PeerTransport", "HTTPTransport", "TLS", "Raft", "Codec",
+            "TestSupport", "TestCertificates", "PeerTransport", "HTTPTransport", "TLS", "Raft", "Members", "Codec",
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio),
     tests(
@@ -306,7 +306,8 @@ let targets: [Target] = [
         "EndToEndTests",
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
-            "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport", "etclite",
+            "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport",
+            "etclite",
             protobuf,
         ] + nio,
         exclude: ["Clients"]),

@@ -6,7 +6,7 @@ import V2Store
 /// alarm in `operation`. Every version applies it as a no-op.
 package enum AlarmRejection {
     /// The raw values are stored (`log.operation`); never renumber.
-    private enum Operation: UInt8 {
+    enum Operation: UInt8 {
         case noSpace = 1
         case corrupt = 2
     }

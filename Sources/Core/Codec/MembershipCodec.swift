@@ -7,7 +7,7 @@ package enum MembershipCodec {
     package static let version: UInt8 = 1
 
     /// The raw values are stored (`log.operation`); never renumber.
-    private enum Operation: UInt8 {
+    enum Operation: UInt8 {
         case add = 1
         case remove = 2
         case update = 3

@@ -11,11 +11,10 @@ package enum PeerMessage: Equatable, Sendable {
     case forwarded(from: MemberID, to: MemberID, term: Term, number: UInt64)
     /// The leader's access policy has kept a forwarded request out of the log.
     case denied(from: MemberID, to: MemberID, term: Term, request: UInt64)
-    /// Requests a lease's remaining TTL, which only the leader knows. If `renews` is set, the lease is renewed first. This
-    /// message and `leaseResponse` are sent only to peers whose handshake announces support for leases.
+    /// Requests a lease's remaining TTL, which only the leader knows. If `renews` is set, the lease is renewed first.
     case leaseRequest(from: MemberID, to: MemberID, term: Term, number: UInt64, lease: Int64, renews: Bool)
     case leaseResponse(from: MemberID, to: MemberID, term: Term, number: UInt64, LeaseLookupResult)
-    /// Recent digests of the sender's state. Only for peers whose handshake announces `stateReports`.
+    /// Recent digests of the sender's state.
     case stateReport(from: MemberID, to: MemberID, StateReport)
 
     package var to: MemberID {

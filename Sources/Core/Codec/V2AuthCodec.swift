@@ -5,7 +5,7 @@ package enum V2AuthCodec {
     package static let version: UInt8 = 1
 
     /// The raw values are stored (`log.operation`); never renumber.
-    private enum Operation: UInt8 {
+    enum Operation: UInt8 {
         case createUser = 1
         case setUser = 2
         case updateUser = 3

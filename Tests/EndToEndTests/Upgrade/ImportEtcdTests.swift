@@ -137,7 +137,8 @@ struct ImportEtcdTests {
         #expect(try Self.dryRun(node, temporary: testDir("missing")).termination == .exit(3))
         try node.setAlarm("CORRUPT")
         try node.stop()
-        try FileManager.default.createDirectory(atPath: node.directory + "/etcd-original/member", withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(
+            atPath: node.directory + "/etcd-original/member", withIntermediateDirectories: true)
         let settings = """
             data-dir: \(node.directory)
             import-etcd: true

@@ -97,7 +97,8 @@ struct ImportDryRun {
         let estimate = measured + .milliseconds(configuration.electionMilliseconds) + rehearsal.installation
         report(
             "downtime",
-            "an estimated \(seconds(estimate)), plus the time to stop etcd, start etclite, and send the converted data to the others")
+            "an estimated \(seconds(estimate)), plus the time to stop etcd, start etclite, and send the converted data to the others"
+        )
         report("unchecked", "whether the members reach each other, and have equal data; repeat the dry run on each")
     }
 }

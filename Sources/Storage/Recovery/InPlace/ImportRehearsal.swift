@@ -48,7 +48,8 @@ package struct ImportRehearsal {
             switch error {
             case .diskFull, .locked, .removed, .failed: throw error
             case .rejected, .corrupted:
-                return .rejected("\(error)".replacing(copy.wal, with: site.wal).replacing(scratch.path, with: site.directory.path))
+                return .rejected(
+                    "\(error)".replacing(copy.wal, with: site.wal).replacing(scratch.path, with: site.directory.path))
             }
         }
     }

@@ -1,5 +1,5 @@
 /// An empty file in `member/` whose presence is all that it says. It cannot be torn, and needs no free block on a full disk.
-package enum MarkerFile: String {
+package enum MarkerFile: String, CaseIterable {
     /// This member's state differs from the majority's, so a restart must not serve it again.
     case diverged
     /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were added
