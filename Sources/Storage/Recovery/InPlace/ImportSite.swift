@@ -32,7 +32,7 @@ package struct ImportSite {
                 "\(member) is a link or a mount point, so etcd's files cannot be set aside; make it a plain directory "
                     + "in --data-dir, and start again")
         }
-        if let path = [directory.path, member].first(where: { access($0, W_OK) != 0 }) {
+        for path in [directory.path, member] where access(path, W_OK) != 0 {
             reject("cannot write to \(path): \(FileOperations.errorText(errno)); start as etcd's user, on a writable volume")
         }
         if let walDirectory {
