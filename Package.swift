@@ -86,7 +86,7 @@ let targets: [Target] = [
     .systemLibrary(name: "CCrypt", path: "Sources/Server/CCrypt", providers: [.apt(["libcrypt-dev"])]),
     module("Server/Bcrypt", ["CCrypt", .product(name: "Crypto", package: "swift-crypto")]),
     // Storage.
-    .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", pkgConfig: "sqlite3", providers: [.apt(["libsqlite3-dev"])]),
+    .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", providers: [.apt(["libsqlite3-dev"])]),
     .systemLibrary(name: "CZstd", path: "Sources/Storage/CZstd", providers: [.apt(["libzstd-dev"])]),
     .target(name: "CVFS", dependencies: ["CSQLite"], path: "Sources/Storage/CVFS"),
     module("Storage/SQLite", ["CSQLite", "CVFS"]),
