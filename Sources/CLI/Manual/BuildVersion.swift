@@ -9,7 +9,7 @@ package enum BuildVersion {
     /// The release of this program, as a semantic version.
     package static let etclite = "1.0.0-rc.1"
 
-    /// The commit, followed by `-dirty` if files were changed; `unknown` unless a script in `tools/` made the build.
+    /// The commit, followed by `-dirty` if files were changed; `none` unless a script in `tools/` made the build.
     package static let commit = String(cString: etclite_commit())
 
     /// False for the build that `tools/run` and the tests share.
