@@ -66,6 +66,24 @@ struct RestartTests {
         }
     }
 
+    @Test func restartReadsOnlyAFractionOfTheStore() throws {
+        let testDir = try TestDirectory()
+        // The scrub and a base snapshot read everything, but in the background.
+        let server = try Server(testDir("data"), flags: ["--scrub-interval", "0", "--history-retention", "0"])
+        let value = String(repeating: "v", count: 4000)
+        for batch in 0..<50 {
+            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("\(batch)/\($0)"), "value": value]] }
+            try #require(try V3JSONClient(port: server.port).call("kv/txn", ["success": puts]) != nil)
+        }
+        try server.stop()
+        try server.restart()
+        #expect(try V3JSONClient(port: server.port).call("kv/range", ["key": V3JSONClient.base64("7/7")])?["kvs"] != nil)
+        // The first line is "rchar: BYTES".
+        let counters = try Run("cat", ["/proc/\(server.child.pid)/io"]).text.split(whereSeparator: \.isWhitespace)
+        let bytesRead = try #require(counters.dropFirst().first.flatMap { Int($0) })
+        #expect(bytesRead < Files.size(server.directory + "/member/tree.db") / 4)
+    }
+
     @Test("The watch history survives a kill, and earlier indexes are never reused")
     func watchHistorySurvivesKill() throws {
         let testDir = try TestDirectory()
