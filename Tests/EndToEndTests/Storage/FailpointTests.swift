@@ -37,6 +37,10 @@ struct FailpointTests {
     ]
     /// `ImportEtcdTests` covers these.
     private static let importFailpoints = ["import.prepared", "import.set-aside", "import.voted", "import.logged"]
+    /// `RecorderTests` and `UndeleteTests` cover these.
+    private static let undoFailpoints = ["record.listed-key", "record.set-aside", "undelete.after-stage"]
+    /// Only a newer release reaches this one, in tools/release-tests/upgrade.
+    private static let upgradeFailpoints = ["tree.migrated"]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]
     private static let replayFailpoints = ["replay.tree-made", "replay.before-rename"]
@@ -61,7 +65,7 @@ struct FailpointTests {
             + SpaceReclamationTests.failpoints + Self.importFailpoints
             + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
             + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints + LogRepairTests.failpoints
-            + ErasureTests.failpoints
+            + ErasureTests.failpoints + Self.undoFailpoints + Self.upgradeFailpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 
