@@ -5,7 +5,7 @@ import Testing
 
 import enum TestSupport.Golden
 
-/// What scripts rely on. A release may add to it, but may not remove or change anything.
+/// The interface that scripts rely on. A release may add to it, but may not remove or change anything.
 @Suite("Golden interfaces", .blocking)
 struct GoldenInterfaceTests {
     /// The path and type of each value in a JSON document, such as `.keys[].key string`.

@@ -10,7 +10,7 @@ struct KeyQueries {
 
     let scope: UIScope
 
-    /// Which of the page's three views have anything to show.
+    /// Tells for each of the page's three views whether it has anything to show.
     func stores() throws(HistoryError) -> JSONValue {
         let stores = [
             ("kubernetes", scope.source.layout.namespaceKeys), ("v3", KeySelection(.v3, prefix: [])),
