@@ -150,7 +150,7 @@ private struct NameIndex {
     }
 }
 
-/// A file that is searched with `strstr`, because `Regex` and `String` are too slow for the whole tree in a debug build.
+/// A file that is searched with `strstr`, because `Regex` and `String` are too slow for the whole tree in an unoptimized build.
 private struct SearchableFile {
     let path: String
     /// Ends with a NUL byte.

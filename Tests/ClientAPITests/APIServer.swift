@@ -18,7 +18,7 @@ final class APIServer: Sendable {
 
     private let state: State
 
-    /// - Parameter hasCheapHashes: Uses the lowest cost for password hashes. The real one is very slow in a debug build.
+    /// - Parameter hasCheapHashes: Uses the lowest cost for password hashes. The real one is very slow in an unoptimized build.
     init(
         _ configuration: ClientAPIConfiguration = ClientAPIConfiguration(),
         limits: HTTPServerLimits = HTTPServerLimits(), isReady: Bool = true, hasCheapHashes: Bool = true

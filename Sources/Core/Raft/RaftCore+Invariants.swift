@@ -16,7 +16,7 @@ extension RaftCore {
         assert(checkExpensiveInvariants())
     }
 
-    /// Linear-time checks, run in debug builds only.
+    /// Linear-time checks, run in unoptimized builds only.
     private func checkExpensiveInvariants() -> Bool {
         precondition(configurations[0].index <= commit, "raft: the first configuration must be committed")
         var slot = 1

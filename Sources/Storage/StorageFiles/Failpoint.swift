@@ -1,6 +1,6 @@
 import Glibc
 
-/// A named point at which a test can kill the process, as `kill -9` would (debug builds only).
+/// A named point at which a test can kill the process, as `kill -9` would (unoptimized builds only).
 ///
 /// `ETCLITE_FAILPOINT=log.append.before-commit:3` kills at the third hit. With `:3000ms`, every hit sleeps that long, to simulate
 /// a slow disk.
@@ -13,7 +13,7 @@ package enum Failpoint {
         #endif
     }
 
-    /// A limit that tests can lower: in debug builds, the environment variable `name` overrides it.
+    /// A limit that tests can lower: in unoptimized builds, the environment variable `name` overrides it.
     package static func limit(_ name: String, otherwise: Int) -> Int {
         #if FAILPOINTS
             if let text = getenv(name) { return Int(String(cString: text)) ?? otherwise }

@@ -4,8 +4,8 @@ import Testing
 /// Unusual process environments: preloaded libraries, closed descriptors and unwritable output.
 @Suite("Process start", .blocking)
 struct ProcessStartTests {
-    /// Only meaningful with a statically linked Swift runtime, as in the release build (`ETCLITE_BIN`). The shared runtime of a
-    /// debug build captures the arguments before a preloaded library runs.
+    /// Only meaningful with a statically linked Swift runtime, as in the release build (`ETCLITE_BIN`). The shared runtime of an
+    /// unoptimized build captures the arguments before a preloaded library runs.
     @Test("Arguments survive a preloaded library that reallocates the environment before main")
     func argumentsSurvivePreloadedLibraryThatMovesEnvironment() throws {
         try Program.skipUnlessInstalled("cc")

@@ -127,7 +127,7 @@ struct ProxyTests {
         let held = try #require(proxy.child).bytes(of: .resident) - before
         #expect(held < 20 << 20, "\(held) bytes")
         for client in clients { client.close() }
-        // A debug build of the member needs a third of a second for each of those responses, and longer on a busy host.
+        // An unoptimized build of the member needs a third of a second for each of those responses, and longer on a busy host.
         #expect(eventually(within: 120) { (try? proxy.client().put("/other", "1"))?.isSuccess == true })
         #expect(try proxy.client().get("/l").body.count > 9 << 20)
     }

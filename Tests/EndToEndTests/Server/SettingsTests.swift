@@ -96,7 +96,7 @@ struct SettingsTests {
     @Test("Raised limits hold for JSON through a follower, and the v2 limit stays")
     func raisedLimitsHoldThroughFollower() throws {
         let testDir = try TestDirectory()
-        // The long election timeout also extends the request timeout, which a debug build needs.
+        // The long election timeout also extends the request timeout, which an unoptimized build needs.
         let flags = ["--max-txn-ops=100000", "--max-request-bytes=104857600", "--election-timeout=30000"]
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags + ["--history-retention=0"])
         try cluster.start()

@@ -72,6 +72,8 @@ struct StoreQuotaTests {
         let server = try Server(testDir("data"), flags: ["--quota-backend-bytes", "1500000"])
         let client = V3JSONClient(port: server.port)
         try #require(try client.put("/first", String(repeating: "v", count: 500_000)) != nil)
+        // As in etcd, a write is certain to count only once it is in the database file, for which this waits.
+        try #require(try client.call("maintenance/defragment", [:]) != nil)
         try #require(try client.put("/second", String(repeating: "v", count: 1_200_000)) == nil)
         #expect(try eventually(within: 10) { try health(server).contains("ALARM NOSPACE") })
     }

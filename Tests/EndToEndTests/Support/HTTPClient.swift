@@ -75,7 +75,7 @@ final class HTTPClient {
         try request("PUT", "/v2/keys" + key, more.merging(["value": value]) { $1 })
     }
 
-    /// Sets a key without getting the new and the previous value back. A debug build is slow to encode large values as JSON.
+    /// Sets a key without getting the new and the previous value back. An unoptimized build is slow to encode large values.
     func putWithoutEcho(_ key: String, _ value: String) throws -> Response {
         try request("PUT", "/v2/keys" + key + "?noValueOnSuccess=true", ["value": value])
     }

@@ -69,7 +69,7 @@ enum Files {
         let zeros = [UInt8](repeating: 0, count: 4096)
         return stride(from: 0, to: bytes.count, by: 4096).filter { start in
             let block = Array(bytes[start..<min(start + 4096, bytes.count)])
-            // Most of a preallocated WAL is zeros, which a loop in a debug build is slow to skip.
+            // Most of a preallocated WAL is zeros, which a loop in an unoptimized build is slow to skip.
             guard memcmp(block, zeros, block.count) != 0 else { return false }
             var (index, nonzero) = (0, 0)
             while index < block.count, nonzero < 256 {

@@ -20,7 +20,7 @@ struct KeepAliveTests {
     }
 
     /// Sends puts until one times out. Apply stalls once the write buffer is full and its flush is blocked.
-    /// The puts use the v2 API, because a debug build is slow to parse large JSON requests.
+    /// The puts use the v2 API, because an unoptimized build is slow to parse large JSON requests.
     private func fill(_ member: LocalCluster.Member) throws -> Position {
         let client = member.client(timeoutSeconds: 60)
         let value = String(repeating: "v", count: 500_000)

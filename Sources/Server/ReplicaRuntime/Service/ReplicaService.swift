@@ -107,7 +107,7 @@ package final class ReplicaService: @unchecked Sendable {
         links?.publish()
     }
 
-    /// The replica, after a check in debug builds that the caller is on the event loop.
+    /// The replica, after a check in unoptimized builds that the caller is on the event loop.
     var onLoop: Replica {
         loop.assertInEventLoop()
         return replica
