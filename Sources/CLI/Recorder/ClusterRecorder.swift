@@ -47,6 +47,8 @@ package final class ClusterRecorder {
     ) throws {
         (self.settings, self.loop, self.isStopping, self.report) = (settings, loop, isStopping, report)
         Allocator.returnLargeBlocks()
+        // For the large responses of the watch. Nothing in this process expires them.
+        Allocator.keepSparePages()
         CacheScale.fit(budgetBytes: 128 << 20)
         directory = try RecordingDirectory(settings.dataDirectory)
         if try !directory.hasRecording(), let path = settings.history.archiveDirectory {

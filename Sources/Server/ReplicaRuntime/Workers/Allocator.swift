@@ -1,4 +1,5 @@
 import Glibc
+import NIOConcurrencyHelpers
 
 /// Tuning of glibc's allocator. The functions are looked up with `dlsym`, because Swift does not import them and other C
 /// libraries lack them.
@@ -9,17 +10,43 @@ package enum Allocator {
     /// many threads then stay in the process. With a lower threshold, each page of a list would be built in newly mapped memory,
     /// which costs a fifth of its CPU time.
     package static func returnLargeBlocks() {
-        guard let symbol = dlsym(nil, "mallopt") else { return }
-        // int mallopt(int param, int value); M_TRIM_THRESHOLD is -1 and M_MMAP_THRESHOLD is -3 (man 3 mallopt).
-        let mallopt = unsafeBitCast(symbol, to: (@convention(c) (CInt, CInt) -> CInt).self)
-        _ = mallopt(-3, 4 << 20)
-        // Twice the threshold, as glibc keeps it when it adjusts both.
-        _ = mallopt(-1, 8 << 20)
+        _ = mallopt?(mmapThreshold, 4 << 20)
+        _ = mallopt?(trimThreshold, usualSpareBytes)
+    }
+
+    /// Lets each arena keep 8 MiB free at its end for a second, so that the next page of a list causes no page faults.
+    ///
+    /// Otherwise it keeps little. `malloc_trim` does not return that part, and there are eight arenas for each core, which
+    /// short-lived threads would fill one by one.
+    package static func keepSparePages() {
+        sparePagesDeadline.withLockedValue { deadline in
+            if deadline == nil { _ = mallopt?(trimThreshold, 8 << 20) }
+            deadline = WallClock.monotonic + 1_000_000_000
+        }
+    }
+
+    /// Ends `keepSparePages` if it is due. Each arena shrinks when it next frees a large block.
+    static func expireSparePages() {
+        sparePagesDeadline.withLockedValue { deadline in
+            guard let due = deadline, WallClock.monotonic > due else { return }
+            _ = mallopt?(trimThreshold, usualSpareBytes)
+            deadline = nil
+        }
     }
 
     /// Returns the free pages between allocated blocks; by itself glibc trims only the end of each arena. This blocks other
     /// allocations for about a millisecond, so call it when idle.
     static func returnFreePages() { _ = trim?(0) }
+
+    private static let sparePagesDeadline = NIOLockedValueBox<Int64?>(nil)
+    private static let usualSpareBytes: CInt = 256 << 10
+
+    // int mallopt(int param, int value), with M_TRIM_THRESHOLD and M_MMAP_THRESHOLD (man 3 mallopt).
+    private static let trimThreshold: CInt = -1
+    private static let mmapThreshold: CInt = -3
+    private static let mallopt = dlsym(nil, "mallopt").map {
+        unsafeBitCast($0, to: (@convention(c) @Sendable (CInt, CInt) -> CInt).self)
+    }
 
     // int malloc_trim(size_t pad) (man 3 malloc_trim).
     private static let trim = dlsym(nil, "malloc_trim").map {

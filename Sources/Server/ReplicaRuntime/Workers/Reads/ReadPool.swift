@@ -53,6 +53,7 @@ final class ReadPool: Sendable {
     private static let jobsPerThread = 64
     /// Results up to this size are bounded by the number of pending requests.
     private static let smallResultBytes = 1024
+    private static let listPageBytes = 128 << 10
     private static let idleMilliseconds = 5000
 
     /// The pool is suspended at first.
@@ -160,6 +161,7 @@ final class ReadPool: Sendable {
         var (messages, bytes) = ([LoopMessage](), 0)
         func post() throws(StorageError) {
             try file.endRead()
+            if bytes > Self.listPageBytes { Allocator.keepSparePages() }
             if bytes > messages.count * Self.smallResultBytes {
                 environment.mailbox.postWithBackpressure(messages, bytes: bytes)
             } else {
