@@ -35,6 +35,17 @@ struct ClientRouterTests {
         }
     }
 
+    @Test(arguments: ["/v2/keys/queue", "/v3/kv/put", "/etclite/forget", "/etclite/upgrade"])
+    func postFromAnUnlistedOriginIsRejected(path: String) throws {
+        var configuration = ClientAPIConfiguration()
+        configuration.corsOrigins = ["http://a.example:80"]
+        let server = try APIServer(configuration)
+        for origin in ["a", "b"] {
+            let response = try server.send("POST", path, form: "value=1", fields: "Origin: http://\(origin).example\r\n")
+            #expect(response.contains("not allowed by --cors") == (origin == "b"), "\(response)")
+        }
+    }
+
     @Test("Hosts that are not on the whitelist get 421")
     func unlistedHostGets421() throws {
         var configuration = ClientAPIConfiguration()

@@ -136,6 +136,7 @@ struct ForwardingTests {
             #expect(
                 response.components("Access-Control-Allow-Origin: ") == 1
                     && response.contains("Access-Control-Allow-Origin: http://a.example\r\n"))
+            #expect(try proxy.send("POST", "/v2/keys/a", fields: "Origin: http://b.example\r\n").hasPrefix("HTTP/1.1 403 "))
         }
         let request = try #require(member.requests.withLock { $0.first })
         #expect(request.hasPrefix("PUT /v2/keys/a%20b?x=1&y HTTP/1.1\r\n") && request.hasSuffix("\r\n\r\nvalue=1"))

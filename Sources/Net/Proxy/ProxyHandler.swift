@@ -71,6 +71,9 @@ package final class ProxyHandler: HTTPResponder {
         guard policy.disallowedHost(in: request) == nil else {
             return Self.reject(exchange, .misdirectedRequest, "the Host field is not allowed by --host-whitelist")
         }
+        guard request.verb != .post || policy.allowsOrigin(of: request) else {
+            return Self.reject(exchange, .forbidden, "the origin is not allowed by --cors")
+        }
         let path = String(request.target.prefix { $0 != "?" })
         if path == "/metrics" { return respondWithMetrics(on: exchange) }
         if request.verb == .options { return exchange.respond(.ok, nil) }

@@ -113,6 +113,9 @@ struct LiveHistoryAccessTests {
         for field in ["Origin: https://other.example", "X-Forwarded-For: 192.0.2.1"] {
             let flags = ["-H", "Content-Type: application/json", "-H", field, "-d", "{}"]
             #expect(try member.curl("/etclite/inspect/v3/status", flags, as: "root").text.contains("permission denied"))
+            for path in ["/etclite/upgrade", "/etclite/forget"] {
+                #expect(try member.curl(path, flags, as: "root").text.contains("Insufficient credentials"), "\(path)")
+            }
         }
     }
 

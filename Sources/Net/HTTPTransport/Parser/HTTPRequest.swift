@@ -23,7 +23,8 @@ package struct HTTPRequest {
     /// The client's address, such as `127.0.0.1:1234`; `@` for a Unix domain socket.
     package var remoteAddress: [UInt8] = []
     package var isEncrypted = false
-    /// The common name of the verified client certificate; empty if there is none or none is required. It may belong to a proxy.
+    /// The common name of the verified client certificate; empty if there is none, none is required, or a web page sent the
+    /// request. It may belong to a proxy.
     package var connectionCommonName: [UInt8] = []
 
     /// The common name that identifies the sender of this request. Empty for a forwarded request, whose certificate is the proxy's.

@@ -122,8 +122,9 @@ package final class ClientRouter: HTTPResponder {
             guard route.accepts(request.verb) else {
                 return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed)
             }
-            // A GET of the v3 API opens a WebSocket, to which browsers do not apply CORS (RFC 6455 §10.2).
-            if case .v3 = route, request.verb == .get, !policy.allowsOrigin(of: request) {
+            // Browsers ask no permission for a POST, nor for the WebSocket that a GET of the v3 API opens (RFC 6455 §10.2).
+            let skipsPreflight = if case .v3 = route { true } else { request.verb == .post }
+            if skipsPreflight, !policy.allowsOrigin(of: request) {
                 return HTTPResponses.message(exchange, .forbidden, "the origin is not allowed by --cors")
             }
             admit(route, request, path, query: query, on: exchange)

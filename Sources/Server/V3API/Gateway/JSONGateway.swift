@@ -173,8 +173,7 @@ package final class JSONGateway {
     /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its clients,
     /// and a web page can make a browser present the user's.
     private static func isCertificateTrusted(_ request: HTTPRequest) -> Bool {
-        !request.commonName.isEmpty && request.bytes(of: .origin) == nil
-            && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
+        !request.commonName.isEmpty && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
     }
 
     private func upgradeToWebSocket(
