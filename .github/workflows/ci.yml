@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v4
       - name: Install the tools that the micromamba action needs
         run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl
-      # tools/test-sqlite-versions needs micromamba, which provides the SQLite libraries.
+      # micromamba provides Kubernetes and the S3 server.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

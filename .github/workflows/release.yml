@@ -30,7 +30,7 @@ jobs:
           include-hidden-files: true
 
   test:
-    needs: build
+    needs: draft
     strategy:
       fail-fast: false
       matrix:
@@ -55,14 +55,15 @@ jobs:
           path: .build/artifacts
       - run: tools/release --output .build/artifacts ${{ matrix.step }}
 
-  publish:
-    needs: test
+  # Before the tests, whose third-party tools could replace the workflow's artifacts, but cannot write to a release.
+  draft:
+    needs: build
     runs-on: ubuntu-24.04
     permissions:
       contents: write
     steps:
       - uses: actions/download-artifact@v4
-      - name: Publish the artifacts of both architectures
+      - name: Attach the artifacts of both architectures to a draft
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
@@ -71,4 +72,15 @@ jobs:
           mv ./*/etclite* .
           sha256sum --check SHA256SUMS
           case $GITHUB_REF_NAME in *-*) candidate=true ;; *) candidate=false ;; esac
-          gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$candidate" --notes 'See CHANGELOG.md.' SHA256SUMS etclite*
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --prerelease="$candidate" --notes 'See CHANGELOG.md.' SHA256SUMS etclite*
+
+  publish:
+    needs: test
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release edit "$GITHUB_REF_NAME" --draft=false

@@ -343,7 +343,10 @@ class RollingUpgrade:
         notes = {query(member.state, "SELECT max(entry) FROM notes") for member in (a, b, c, restored)}
         assert len(notes) == 1 and None not in notes, f"the entries of the new kind had different effects: {notes}"
         report = run(OLD / "etcliteutl", "restore", "--archive", self.archive, "--data-dir", WORK / "partial", succeeds=False)
-        assert "supports only" in report, report
+        assert "supports only" in report and "Choose" not in report, report
+        for command in (["verify", self.archive], ["status", a.directory, b.directory]):
+            report = run(OLD / "etcliteutl", *command, succeeds=False)
+            assert "newer" in report.splitlines()[-1], report
         for name, source, migrated in (("salvaged-old", WORK / "before.db", False), ("salvaged-new", b.directory, True)):
             run(NEW / "etcliteutl", "salvage", source, "--into", WORK / name)
             assert is_migrated(WORK / name / "member/tree.db") == migrated

@@ -1,5 +1,6 @@
 import History
 import HistoryStore
+import Members
 import Presentation
 import StateStore
 import StateTransfer
@@ -177,6 +178,10 @@ extension HistoryExtent {
     /// An error that says what the archive lacks, and what it can restore.
     fileprivate func rejection(_ problem: String) -> RecoveryError {
         let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
+        // Such a file is intact, so an earlier state would lose writes for no reason.
+        if let newer = facts.first(where: { $0.hasSuffix(FormatVersion.advice) }) {
+            return .rejected("\(path): \(problem)\n  restorable with this release: \(restorableText)\n\(newer)")
+        }
         let fetch = "fetch the missing files from another copy of the archive, or from a member's history directory"
         let remedy =
             restorable.last.map { "Choose a restorable state, such as --to \($0.end.index), or \(fetch)" }

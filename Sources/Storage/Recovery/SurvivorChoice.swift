@@ -70,8 +70,12 @@ package struct SurvivorChoice: Sendable {
     /// Whether equally many directories belong to different clusters or timelines.
     package let isAmbiguous: Bool
 
-    package init(_ paths: [String], progress: ProgressReport? = nil) {
+    /// - Throws: If a directory has a newer format. It is probably the best one, so no other may be recommended.
+    package init(_ paths: [String], progress: ProgressReport? = nil) throws(RecoveryError) {
         var found = paths.map { path in Survivor(path, progress: progress.map { report in { report("\(path): \($0)", $1, $2) } })
+        }
+        for case let reason? in found.map(\.exclusion?.reason) where reason.hasSuffix(FormatVersion.advice) {
+            throw .rejected(reason)
         }
         // A directory without a timeline stands for its cluster only if no other one of that cluster has a timeline.
         let known = Set(found.compactMap { $0.timeline?.cluster })

@@ -43,6 +43,7 @@ struct FormatUpgradeTests {
         func finalize() throws -> Int { try server.client().request("POST", "/etclite/upgrade", json: #"{"format":99}"#).status }
         #expect(try finalize() == 400)
         #expect(try ctl(server, "upgrade finalize").contains("nothing to finalize"))
+        #expect(try ctl(server, "upgrade rollback").contains("unknown command"))
         _ = try ctl(server, "member add absent --learner --peer-urls http://127.0.0.1:1")
         #expect(try ctl(server, "upgrade status").contains("not connected"))
         #expect(try ctl(server, "upgrade status -w json").hasPrefix(#"{"format":1,"target":1,"members":[{"id":"#))

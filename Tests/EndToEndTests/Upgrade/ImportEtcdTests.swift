@@ -412,11 +412,30 @@ struct ImportEtcdTests {
         #expect(Files.names(node.directory) == ["member"])
     }
 
-    @Test("The flag has no effect on an empty directory")
+    @Test func flagWorksBesideAConfigFile() throws {
+        let testDir = try TestDirectory()
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        let keys = try node.keys()
+        try node.stop()
+        let settings = """
+            name: a
+            data-dir: \(node.directory)
+            listen-peer-urls: \(node.member.peerURL)
+            listen-client-urls: \(node.member.clientURL)
+            advertise-client-urls: \(node.member.clientURL)
+            """
+        try settings.write(toFile: testDir("etcd.yml"), atomically: false, encoding: .utf8)
+        try node.spawnImport(["--config-file", testDir("etcd.yml")])
+        try node.member.awaitReady()
+        #expect(try node.keys() == keys)
+    }
+
+    @Test("On an empty directory, the flag only causes a warning")
     func emptyDirectoryBootstraps() throws {
         let testDir = try TestDirectory()
         let node = try Node("a", in: testDir)
         try node.spawnImport()
         #expect(try node.keys().isEmpty && Files.names(node.directory) == ["member"])
+        #expect(eventually(within: 20) { node.member.log.contains("starts EMPTY") })
     }
 }

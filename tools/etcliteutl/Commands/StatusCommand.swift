@@ -39,7 +39,7 @@ struct StatusCommand: ParsableCommand {
     }
 
     private func compare() throws {
-        let report = SurvivorReport(choice: SurvivorChoice(directories, progress: common.progressReporter()))
+        let report = try SurvivorReport(choice: SurvivorChoice(directories, progress: common.progressReporter()))
         Output.print(common.json ? report.json.line : report.text)
         if report.choice.best == nil { throw ExitCode(1) }
     }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Members
 import Recovery
 import StateStore
 import StorageFiles
@@ -64,6 +65,9 @@ struct VerifyCommand: ParsableCommand {
         for notice in result.notices { Output.print("note: \(notice)") }
         for problem in result.problems { Output.print("problem: \(problem)") }
         guard !result.problems.isEmpty else { return Output.print("ok: no problem found") }
+        if result.problems.contains(where: { $0.contains(FormatVersion.advice) }) {
+            return Output.print("a file has a newer format; verify again with the newer etcliteutl")
+        }
         let flags = remote.isGiven ? "--restore-command ... --list-command ..." : "--archive \(source)"
         let remedy =
             result.timelines.isEmpty

@@ -22,7 +22,7 @@ struct ImportDryRun {
         run.report(
             "result",
             run.isRejected
-                ? "the import would be rejected; fix the problems above, and repeat the dry run"
+                ? "the import would not succeed; fix the problems above, and repeat the dry run"
                 : "nothing on this member rejects the import")
         return run.isRejected ? 1 : 0
     }
@@ -52,7 +52,7 @@ struct ImportDryRun {
     private mutating func checkDirectory() throws(StorageError) {
         let directory = DataDirectory(path: configuration.dataDirectory)
         guard directory.holdsEtcdFiles else {
-            return reject("\(directory.path) holds no files of etcd, so nothing would be imported; check --data-dir")
+            return reject("\(directory.path) holds no files of etcd, so a new member would start empty; check --data-dir")
         }
         var status = stat()
         if stat(directory.member, &status) == 0, status.st_uid != geteuid() {

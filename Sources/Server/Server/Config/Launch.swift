@@ -87,6 +87,12 @@ private struct LaunchAttempt {
         notices += configuration.summaryLines
         if !survey.holdsMember, !configuration.isProxy {
             try configuration.verifyBootstrapFlags(hostEnvironment: hostEnvironment)
+            if settings.boolean("import-etcd"), configuration.initialClusterState == .new {
+                let text =
+                    "--import-etcd found nothing to import in \(configuration.dataDirectory), so this member starts EMPTY; if "
+                    + "etcd had data, stop it now, and start it with etcd's --data-dir"
+                notices.append(StartupLogEvent(.warning, "import", text))
+            }
         }
         return .run(configuration, notices: notices)
     }
@@ -115,8 +121,8 @@ private struct LaunchAttempt {
             let sources: [(String, String?)] =
                 [("flag --\(option.name)", flag)] + variables.given(option).map { ("environment variable \($0.name)", $0.value) }
             for case (let source, let value?) in sources {
-                // Ignoring this one would start the real import.
-                if option.name == "import-etcd-dry-run", option.differsFromDefault(value: value) {
+                // etcd's file lacks these two, and ignoring the second could start the real import.
+                if ["import-etcd", "import-etcd-dry-run"].contains(option.name), option.differsFromDefault(value: value) {
                     settings.set(option.name, to: "true", from: .flag)
                     continue
                 }

@@ -30,12 +30,16 @@ extension V3 {
             }
             let page = help.command(command, path: path, inherited: inherited)
             if case .group(let members) = command.action {
-                if let next = Self.operands(of: words, extra: context.extraCommands).first,
-                    let member = Self.command(next.word, in: members)
-                {
+                let next = Self.operands(of: words, extra: context.extraCommands).first
+                if let next, let member = Self.command(next.word, in: members) {
                     var rest = words
                     rest.remove(at: next.position)
                     return try await run(member, path: "\(path) \(member.name)", words: rest, inherited: command.flags)
+                }
+                // etcdctl's own groups print their help and succeed, which would let `upgrade rollback` seem to work.
+                if let next, context.extraCommands.contains(where: { $0.name == path }) {
+                    let text = "unknown command \"\(next.word)\"; see '\(help.program) \(path) --help'"
+                    throw CommandError(v3: text, status: CommandError.badUsage)
                 }
                 _ = try parse(words, command.flags + help.globalFlags + [Flag.help], page: page)
                 return context.console.out(page)
