@@ -494,8 +494,6 @@ final class FlushWorker: @unchecked Sendable {
         } catch .diskFull {
             // The WAL still has everything.
             if force { retriesCheckpoint = true }
-        } catch {
-            throw error
-        }
+        } catch { throw error }
     }
 }
