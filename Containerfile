@@ -2,7 +2,10 @@
 FROM scratch
 ADD debian.tar /
 ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin
-RUN apt-get update \
+ARG SECURITY_SOURCE
+RUN echo "$SECURITY_SOURCE" >>/etc/apt/sources.list \
+    && apt-get update \
+    && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
         ca-certificates libcrypt1 libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 sqlite3 zlib1g \
     && apt-get clean \

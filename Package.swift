@@ -211,7 +211,7 @@ let targets: [Target] = [
         name: "Utl",
         dependencies: [
             "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
-            "V2Store", "MVCC",
+            "V2Store", "MVCC", "Members",
             "HTTPTransport", "TLS", "Manual", "History", "Kubernetes", "Presentation", "Discovery", argumentParser,
         ]
             + nio,

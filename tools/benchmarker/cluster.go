@@ -116,6 +116,8 @@ func startCluster(server string, count int, flags ...string) (c cluster) {
 		m.flags = []string{
 			"--name", name, "--data-dir", m.directory, "--initial-cluster", strings.Join(peers, ","),
 			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--quota-backend-bytes", fmt.Sprint(1 << 40),
+			// With its default of 100,000, etcd would keep the whole fill of a store in memory, and replay it at a restart.
+			"--snapshot-count", "10000",
 			"--listen-client-urls", m.url, "--advertise-client-urls", m.url,
 			// On a TLS port that also serves HTTP, etcd would pass gRPC through Go's slower HTTP server.
 			"--listen-client-http-urls", "https://" + m.httpAddress,

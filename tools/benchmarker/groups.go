@@ -78,7 +78,7 @@ func groups() []group {
 		}},
 		{"fleet", fmt.Sprintf("A fleet of %v clients loses the leader", fleetClients), both, measureFleet, []row{
 			{"recovery", "Time until all clients are current", "s"},
-			{"failures", "Failed requests", "count"},
+			{"failures", "Failed attempts, including retries", "count"},
 			{"memory", "Peak memory of a member", "MB"},
 		}},
 		{"import", "Only etclite", alone, measureImport, []row{

@@ -237,6 +237,7 @@ class RollingUpgrade:
 
     def switch(self, member, programs, how=signal.SIGTERM, failpoint=""):
         member.stop(how)
+        self.load.advance()
         member.start(programs, failpoint)
         self.load.advance()
 

@@ -128,7 +128,8 @@ package final class GRPCCall {
     package var eventLoop: any EventLoop { connection.server.loop }
     package var remoteAddress: SocketAddress? { connection.remoteAddress }
     /// The common name of the verified client certificate; empty if there is none or none is required.
-    package var commonName: [UInt8] { connection.socket.commonName }
+    /// Also empty for a call from a web page, which can make a browser present the user's certificate.
+    package var commonName: [UInt8] { headers.hasOrigin ? [] : connection.socket.commonName }
     /// Responder state shared by all calls of the connection.
     package var responderState: AnyObject? {
         get { connection.responderState }

@@ -110,6 +110,12 @@ struct LiveHistoryAccessTests {
             #expect(text.contains(/root from .* put  \/app\/k/) && !text.contains("secret"), "\(text)")
         }
         #expect(try run(["top", "--duration", "1ms"], as: "root").succeeded)
+        try Data(count: 5).write(to: URL(fileURLWithPath: testDir("message")))
+        let call = ["--http2", "-H", "Content-Type: application/grpc", "--data-binary", "@" + testDir("message")]
+        for origin in [[], ["-H", "Origin: https://other.example"]] {
+            let users = try member.curl("/etcdserverpb.Auth/UserList", call + origin, as: "root").text
+            #expect(users.contains("alice") == origin.isEmpty, "\(users)")
+        }
         for field in ["Origin: https://other.example", "X-Forwarded-For: 192.0.2.1"] {
             let flags = ["-H", "Content-Type: application/json", "-H", field, "-d", "{}"]
             #expect(try member.curl("/etclite/inspect/v3/status", flags, as: "root").text.contains("permission denied"))

@@ -18,13 +18,15 @@ struct SteadyStateTests {
             let cluster = try SecureCluster(in: testDir, retentionSeconds: max(10, Int(Self.seconds / 12)))
             let load = try SteadyLoad(cluster.members)
             defer { load.cancel() }
-            for series in try injectFaults(cluster, load) {
+            let resources = try injectFaults(cluster, load)
+            for series in resources {
                 report("\(series.name) by thirds: " + series.levels.map { String(format: "%.1f", $0) }.joined(separator: ", "))
-                if !series.levelsOff { Issue.record("\(series.name) did not level off") }
             }
             await load.stop()
             try await requireEqualRestore(cluster, load)
             report("the restore equals the cluster, after \(load.summary)")
+            let growing = resources.filter { !$0.levelsOff }.map(\.name)
+            guard growing.isEmpty else { throw Failure("\(growing) did not level off") }
         } catch {
             if rename(testDir.path, testDir.path + "-failed") == 0 { report("the logs and data are in \(testDir.path)-failed") }
             throw error

@@ -2,7 +2,7 @@
 struct HeaderField {
     enum Name: UInt8 {
         case method, scheme, authority, path
-        case contentType, encoding, timeout, te, token, hasLeader, authorization, clientAPIVersion
+        case contentType, encoding, timeout, te, token, hasLeader, authorization, clientAPIVersion, origin
         /// A connection-specific field of HTTP/1, such as `connection` (RFC 9113 §8.2.2).
         case forbidden
         /// A name with characters that HTTP/2 forbids, or an unknown pseudo-header.
@@ -11,7 +11,7 @@ struct HeaderField {
 
         private static let byText: [String: Name] = [
             ":method": .method, ":scheme": .scheme, ":authority": .authority, ":path": .path, "content-type": .contentType,
-            "grpc-encoding": .encoding, "client-api-version": .clientAPIVersion,
+            "grpc-encoding": .encoding, "client-api-version": .clientAPIVersion, "origin": .origin,
             "grpc-timeout": .timeout, "te": .te, "token": .token, "hasleader": .hasLeader, "authorization": .authorization,
             "connection": .forbidden, "keep-alive": .forbidden,
             "proxy-connection": .forbidden, "transfer-encoding": .forbidden, "upgrade": .forbidden,
@@ -58,7 +58,7 @@ struct HeaderField {
             case .te: .isExpected(text.elementsEqual("trailers".utf8))
             case .contentType: .isExpected(Self.isGRPC(text))
             case .timeout: .time(Self.nanoseconds(text))
-            case .scheme, .authority, .forbidden, .malformed, .other: .none
+            case .scheme, .authority, .origin, .forbidden, .malformed, .other: .none
             }
     }
 

@@ -11,6 +11,8 @@ struct RequestHeaders {
     private(set) var timeout: Int64?
     private(set) var isPost = false
     private(set) var isGRPC = false
+    /// Whether a web page sent the request.
+    private(set) var hasOrigin = false
     /// The size of the header list, as defined in RFC 7541 §4.1.
     private(set) var bytes = 0
     /// Whether a field violates RFC 9113 §8.
@@ -38,6 +40,7 @@ struct RequestHeaders {
         case (.hasLeader, .text(let text)): hasLeader = text
         case (.authorization, .text(let text)): authorization = authorization ?? text
         case (.clientAPIVersion, .text(let text)): clientAPIVersion = clientAPIVersion ?? text
+        case (.origin, _): hasOrigin = true
         case (.te, .isExpected(true)), (.scheme, _), (.authority, _): break
         default: hasInvalidField = true
         }

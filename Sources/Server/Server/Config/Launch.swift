@@ -122,7 +122,8 @@ private struct LaunchAttempt {
                 [("flag --\(option.name)", flag)] + variables.given(option).map { ("environment variable \($0.name)", $0.value) }
             for case (let source, let value?) in sources {
                 // etcd's file lacks these two, and ignoring the second could start the real import.
-                if ["import-etcd", "import-etcd-dry-run"].contains(option.name), option.differsFromDefault(value: value) {
+                let isImport = option.name == "import-etcd" && GoLiteral.bool(value) == true
+                if isImport || option.name == "import-etcd-dry-run" && option.differsFromDefault(value: value) {
                     settings.set(option.name, to: "true", from: .flag)
                     continue
                 }
