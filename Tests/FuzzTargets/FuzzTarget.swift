@@ -35,7 +35,9 @@ func withScratchDirectory<Value>(_ body: (String) throws -> Value) throws -> Val
     let path = FileManager.default.temporaryDirectory.path + "/etclite-fuzz-\(UUID())"
     try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
     let result = Result { try body(path) }
-    try FileManager.default.removeItem(atPath: path)
+    // A snapshot receiver may still create, rename and remove its file on another thread, and each step can fail one attempt.
+    let isRemoved = (0..<3).contains { _ in (try? FileManager.default.removeItem(atPath: path)) != nil }
+    if !isRemoved { try FileManager.default.removeItem(atPath: path) }
     return try result.get()
 }
 
