@@ -234,6 +234,33 @@ struct ImportEtcdTests {
         #expect(try node.keys() == keys)
     }
 
+    @Test("Data that grows in the conversion is rejected while etcd's files are in place, if two copies do not fit")
+    func grownDataNeedsMoreSpace() throws {
+        let (testDir, temporary) = (try TestDirectory(), try TestDirectory())
+        let disk = try SmallDisk.mount(testDir("a"), megabytes: 300)
+        let node = try Self.etcd(["a"], in: testDir)[0]
+        // Each key is stored twice.
+        for batch in 0..<40 {
+            let keys = (0..<125).map { "/long/\(batch)/\($0)" + String(repeating: "k", count: 700) }
+            try node.call("kv/txn", ["success": keys.map { ["request_put": ["key": V3JSONClient.base64($0)]] }])
+        }
+        try node.stop()
+        let report = try Self.dryRun(node, temporary: temporary.path).text
+        let space = try #require(report.firstMatch(of: /space: (\d+) MiB needed .*, (\d+) MiB free/), "\(report)")
+        let (needed, free) = (try #require(Int(space.1)), try #require(Int(space.2)))
+        try #require(needed > 2 * (Files.read(node.database).count >> 20) + 33, "\(report)")
+
+        try Files.write([UInt8](repeating: 1, count: (free - needed + 1) << 20), to: disk.path + "/filler")
+        #expect(try Self.dryRun(node, temporary: temporary.path).termination == .exit(1))
+        try node.spawnImport()
+        try node.expectRejection("needs \(needed) MiB of free space")
+        #expect(Files.names(node.directory).sorted() == ["filler", "member"] && !node.isSetAside)
+
+        try #require(truncate(disk.path + "/filler", (free - needed) << 20) == 0)
+        try node.spawnImport()
+        #expect(try node.keys().count == 20)
+    }
+
     @Test(
         "Two members at different indexes keep every acknowledged write, and the third, which was ahead, joins later",
         arguments: [SIGTERM, SIGKILL])

@@ -60,15 +60,23 @@ struct ImportDryRun {
         }
         let site = ImportSite(directory, walDirectory: configuration.walDirectory)
         for problem in site.problems { reject("\(problem)") }
-        if let problem = site.spaceProblem { reject("\(problem)") }
-        report("space", "\(site.neededMiB) MiB needed in \(directory.path)" + (site.freeMiB.map { ", \($0) MiB free" } ?? ""))
+        var convertedBytes = 0
+        // Without a rehearsal, only the estimate is known.
+        defer { checkSpace(site, converted: convertedBytes) }
         guard site.hasWAL else { return }
         switch try ImportRehearsal.run(at: site) {
         case .rejected(let reason): reject(reason)
         case .imported(let rehearsal):
+            convertedBytes = rehearsal.stateBytes
             checkData(rehearsal)
             reportDowntime(rehearsal)
         }
+    }
+
+    private mutating func checkSpace(_ site: ImportSite, converted: Int) {
+        if let problem = site.spaceProblem(converted: converted) { reject("\(problem)") }
+        let free = site.freeMiB.map { ", \($0) MiB free" } ?? ""
+        report("space", "\(site.neededMiB(converted: converted)) MiB needed in \(configuration.dataDirectory)\(free)")
     }
 
     private mutating func checkData(_ rehearsal: ImportRehearsal) {

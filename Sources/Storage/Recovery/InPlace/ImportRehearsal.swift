@@ -36,14 +36,27 @@ package struct ImportRehearsal {
         let scratch = try ScratchDirectory()
         defer { withExtendedLifetime(scratch) {} }
         let copy = ImportSite(DataDirectory(path: scratch.path), walDirectory: nil)
-        try requireSpace(toCopy: site, to: copy)
+        let files = [site.snapshots, site.wal].flatMap { parent in FileOperations.names(in: parent).map { parent + "/" + $0 } }
+        let copiedMiB = files.compactMap(FileOperations.size).reduce(0, +) >> 20
+        let freeMiB = copy.freeMiB
+        func requireSpace(converted: Int) throws(StorageError) {
+            let needed = copiedMiB + site.neededMiB(converted: converted) + reserveMiB
+            guard let freeMiB, freeMiB < needed else { return }
+            throw .diskFull(
+                "the dry run needs \(needed) MiB in \(FileOperations.directoryOf(scratch.path)), which has \(freeMiB) MiB; "
+                    + "set TMPDIR to a directory with more space")
+        }
+        try requireSpace(converted: 0)
         do throws(StorageError) {
             // In this order, each part is at least as recent as the one before, as after a crash.
             try copyFiles(endingIn: ".snap", from: site.snapshots, to: copy.snapshots)
             try copyDatabase(site.snapshots + "/db", to: copy.snapshots + "/db")
             try copyFiles(endingIn: ".snap.db", from: site.snapshots, to: copy.snapshots)
             try copyFiles(endingIn: ".wal", from: site.wal, to: copy.wal)
-            return .imported(try ImportRehearsal(importing: copy.directory))
+            let start = ContinuousClock.now
+            let converted = try InPlaceImport(surveying: copy.directory, walDirectory: nil)
+            try requireSpace(converted: copy.convertedBytes)
+            return .imported(try ImportRehearsal(finishing: converted, at: copy, startedAt: start))
         } catch {
             switch error {
             case .diskFull, .locked, .removed, .failed: throw error
@@ -54,26 +67,16 @@ package struct ImportRehearsal {
         }
     }
 
-    private init(importing directory: DataDirectory) throws(StorageError) {
-        let start = ContinuousClock.now
-        let files = try InPlaceImport(surveying: directory, walDirectory: nil)
-        (vote, conversion) = (files.vote, start.duration(to: .now))
+    private init(finishing files: InPlaceImport, at site: ImportSite, startedAt start: ContinuousClock.Instant)
+        throws(StorageError)
+    {
+        (vote, conversion, stateBytes) = (files.vote, start.duration(to: .now), site.convertedBytes)
         var elected = files.vote
         elected.force()
         guard let source = elected.source else { preconditionFailure("a forced vote has a source") }
         try files.takeOver(with: elected)
         notices = try files.finish(from: source, clusterVersion: nil)
         installation = start.duration(to: .now) - conversion
-        stateBytes = FileOperations.size(directory.stateDatabase) ?? 0
-    }
-
-    private static func requireSpace(toCopy site: ImportSite, to copy: ImportSite) throws(StorageError) {
-        let files = [site.snapshots, site.wal].flatMap { parent in FileOperations.names(in: parent).map { parent + "/" + $0 } }
-        let needed = files.compactMap(FileOperations.size).reduce(0, +) >> 20 + site.neededMiB + reserveMiB
-        guard let free = copy.freeMiB, free < needed else { return }
-        throw .rejected(
-            "the dry run needs \(needed) MiB in \(FileOperations.directoryOf(copy.directory.path)), which has \(free) MiB; "
-                + "set TMPDIR to a directory with more space")
     }
 
     private static func copyFiles(endingIn suffix: String, from source: String, to target: String) throws(StorageError) {

@@ -44,15 +44,23 @@ package struct ImportSite {
     package var hasWAL: Bool { FileOperations.isDirectory(wal) }
 
     /// The converted state exists twice for a moment, as a backup and as the state database.
-    package var neededMiB: Int {
+    ///
+    /// - Parameter converted: Its size in bytes. Until that is known, the size of etcd's files is the estimate. Short keys and
+    ///   values take more than that, because they are stored twice.
+    package func neededMiB(converted: Int = 0) -> Int {
         let latest = FileOperations.names(in: snapshots).last { $0.hasSuffix(".snap") }
         let bytes = ["db", latest].compactMap { $0.flatMap { FileOperations.size(snapshots + "/" + $0) } }.reduce(0, +)
-        return 2 * (bytes >> 20) + 32
+        return 2 * (max(bytes, converted) >> 20) + 32
     }
 
-    package var freeMiB: Int? { FileOperations.freeBytes(directory.path).map { $0 >> 20 } }
+    /// The size of the converted state; 0 before the conversion, and once etcd's files have been set aside.
+    var convertedBytes: Int { FileOperations.size(directory.importingMember + "/" + InPlaceImport.backupName) ?? 0 }
 
-    package var spaceProblem: StorageError? {
+    /// Includes the space that the converted state already takes.
+    package var freeMiB: Int? { FileOperations.freeBytes(directory.path).map { ($0 + convertedBytes) >> 20 } }
+
+    package func spaceProblem(converted: Int = 0) -> StorageError? {
+        let neededMiB = neededMiB(converted: converted)
         guard let freeMiB, freeMiB < neededMiB else { return nil }
         return .rejected(
             "the import needs \(neededMiB) MiB of free space in \(directory.path), which has \(freeMiB) MiB; free some space, or "

@@ -51,7 +51,13 @@ package final class InPlaceImport {
         -> InPlaceImport?
     {
         if EtcdImport.isEtcdData(directory.path) {
-            return isRequested ? try InPlaceImport(surveying: directory, walDirectory: walDirectory) : nil
+            guard isRequested else { return nil }
+            let files = try InPlaceImport(surveying: directory, walDirectory: walDirectory)
+            // This is the last moment at which a lack of space leaves etcd able to start.
+            let site = ImportSite(directory, walDirectory: walDirectory)
+            guard let problem = site.spaceProblem(converted: site.convertedBytes) else { return files }
+            files.abandon()
+            throw problem
         }
         if FileOperations.exists(directory.importingMember + "/import"), !FileOperations.exists(directory.member) {
             try FileOperations.rename(directory.importingMember, to: directory.member)
@@ -71,7 +77,7 @@ package final class InPlaceImport {
         (self.etcd, members) = (etcd, systemKeys.members + systemKeys.removedMembers)
         record.vote.isBinding = false
         abandon()
-        if let problem = site.spaceProblem { throw problem }
+        if let problem = site.spaceProblem() { throw problem }
         do throws(StorageError) {
             try FileOperations.makeDurableDirectory(directory.importingMember)
             FileOperations.copyPermissions(from: directory.member, to: directory.importingMember)
@@ -99,7 +105,7 @@ package final class InPlaceImport {
         )
     }
 
-    private static let backupName = "import.db"
+    static let backupName = "import.db"
     /// Bounds the hashes that other members can make this one publish.
     private static let maxSums = 256
 
