@@ -135,7 +135,10 @@ class ControlPlane:
         else:
             # As after a kill between the import's two renames.
             self.nodes[1].shell("cd /var/lib/etcd; mv member member.import")
+            # As after an import that the remains of an earlier one rejected.
+            self.nodes[2].shell("cd /var/lib/etcd; rm -r member; mv etcd-original/member .; mkdir etcd-original/member")
             self.follow(*documented("Undoing an import"))
+            self.nodes[2].shell("rmdir /var/lib/etcd/etcd-original/member")
         self.follow(start)
 
 
