@@ -6,7 +6,7 @@ import Testing
 
 @testable import GRPCTransport
 
-@Suite("Compressed and paused gRPC requests")
+@Suite("Compressed, paused and flooding gRPC requests")
 struct InputTests {
     private static let gzipField = [("grpc-encoding", "gzip")]
 
@@ -58,7 +58,7 @@ struct InputTests {
         try client.call("/t/Echo", "meanwhile", stream: 5)
         #expect(TestClient.response(try client.frames(), stream: 5).text == "meanwhile")
         #expect(client.responder.events == ["/t/Hold", "/t/Hold", "/t/Echo"])
-        #expect(client.server.bufferedBytes > GRPCLimits.inflateBytesPerTurn)
+        #expect(client.server.bufferedBytes > GRPCLimits.inputBytesPerTurn)
         runTurns(client)
         #expect(client.responder.events.dropFirst(3).map(\.utf8.count) == [1 << 20, 1, 9, 2, 9])
         #expect(client.server.bufferedBytes == 0)
@@ -80,6 +80,28 @@ struct InputTests {
         #expect(client.responder.events.dropFirst(2).map(\.utf8.count) == [1, 9])
         runTurns(client)
         #expect(client.responder.events.dropFirst(4).map(\.utf8.count) == [1 << 20, 9])
+    }
+
+    @Test("A flood of small messages is delivered in turns and in order, and delays neither unary calls nor a quiet connection")
+    func smallMessagesYieldEventLoop() throws {
+        let client = try TestClient()
+        let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
+        defer { other.close(promise: nil) }
+        try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        try client.server.adopt(other, AcceptedSocket(isEncrypted: false, commonName: [], listener: nil) {})
+        let flood = (0..<1800).map { "\($0)" }
+        try hold(client, flood.flatMap { TestClient.message(Array($0.utf8)) })
+        try client.call("/t/Echo", "meanwhile", stream: 3)
+        #expect(TestClient.response(try client.frames(), stream: 3).text == "meanwhile")
+        let headers = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold"))
+        try other.writeInbound(ByteBuffer(bytes: TestClient.frame(4, 0, 0, []) + headers))
+        let keepAlive = ByteBuffer(bytes: TestClient.frame(0, 0, 1, TestClient.message(Array("alive".utf8))))
+        for _ in 0..<100 { try other.writeInbound(keepAlive) }
+        #expect(client.responder.events.count { $0 == "alive" } == 100)
+        #expect(client.responder.events.count { Int($0) != nil } < 600)
+        runTurns(client)
+        #expect(client.responder.events.filter { Int($0) != nil } == flood && client.responder.events.last == "input end")
+        #expect(client.server.bufferedBytes == 0)
     }
 
     @Test("The size limit applies to the decompressed message", arguments: [(300_000, true), (300_001, false), (8 << 20, false)])

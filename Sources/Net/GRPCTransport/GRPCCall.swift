@@ -69,14 +69,15 @@ package final class GRPCCall {
     /// Received bytes that are not delivered: the beginning of a message, or whole messages if `hasUndelivered`.
     var partial = ByteBuffer()
     /// A whole message waits: there is no `onMessage` yet, the input is paused, the client does not read its responses, or the
-    /// message is being decompressed.
+    /// call waits for its turn.
     var hasUndelivered = false
+    var hasDeliveredMessage = false
     /// The calls of `pauseInput` without a `resumeInput`.
     private(set) var inputPauses = 0
     /// The partly decompressed first message of `partial`.
     var inflater: GzipInflater?
-    /// Whether the call is in the connection's `inflatingCalls`.
-    var isWaitingToInflate = false
+    /// Whether the call is in the connection's `waitingCalls`.
+    var isWaitingForTurn = false
     /// See `chargeRequest`.
     var requestBytes = 0
     /// The part of the connection's account that this call is charged with.

@@ -144,7 +144,7 @@ extension GRPCConnection {
                 break
             }
             guard let onMessage = call.onMessage, call.inputPauses == 0, call.unsentBytes == 0 || call.isWritable,
-                let message = flag == 0 ? wire : decompress(wire, for: call)
+                flag != 0 || mayDeliverMessage(of: call), let message = flag == 0 ? wire : decompress(wire, for: call)
             else {
                 if call.isClosed { return }
                 call.hasUndelivered = true
@@ -154,6 +154,7 @@ extension GRPCConnection {
             server.receivedBytes &+= UInt64(message.readableBytes)
             // A stream may never end, so only a unary call keeps the reservation of its request.
             if call.input == .open, call.unsentBytes == 0 { call.reservation = nil }
+            call.hasDeliveredMessage = true
             onMessage(message)
             if call.isClosed { return }
         }

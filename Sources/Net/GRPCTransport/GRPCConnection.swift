@@ -26,9 +26,11 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     var hasSettings = false
     /// Bytes received since the last WINDOW_UPDATE for the connection.
     var receivedBytes = 0
-    /// The calls that wait to decompress a message, and whether this connection is in the server's `inflatingConnections`.
-    var inflatingCalls = CircularBuffer<GRPCCall>()
-    var isWaitingToInflate = false
+    /// The calls that wait for a turn, and whether this connection is in the server's `waitingConnections`.
+    var waitingCalls = CircularBuffer<GRPCCall>()
+    var isWaitingForTurn = false
+    /// The rest of `GRPCLimits.freeMessagesPerRead`.
+    var freeMessages = GRPCLimits.freeMessagesPerRead
     private var isReading = false
     private var isReadDeferred = false
 
@@ -138,6 +140,7 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
+        if !isWaitingForTurn { freeMessages = GRPCLimits.freeMessagesPerRead }
         // The end of the input gets here too, and an unoptimized SwiftNIO asserts if a failed write then closes the channel.
         if exchange(&isReading, with: false) { flush() }
         context.fireChannelReadComplete()
@@ -175,7 +178,7 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
         for index in limiters.indices { limiters[index].waiting.removeAll() }
         latestCall = nil
         sendableCalls.removeAll()
-        inflatingCalls.removeAll()
+        waitingCalls.removeAll()
         (newlyWritable, throttled) = ([], [])
         (input, out, partialHeaderBlock) = (ByteBuffer(), ByteBuffer(), nil)
         account.close()
@@ -390,6 +393,7 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     /// A cancelled call is no longer charged, but a queue that the client keeps blocked would retain it and its headers.
     private func releaseCancelledCalls() {
         if sendableCalls.contains(where: \.isClosed) { sendableCalls.removeAll(where: \.isClosed) }
+        if waitingCalls.contains(where: \.isClosed) { waitingCalls.removeAll(where: \.isClosed) }
         for index in limiters.indices where limiters[index].waiting.contains(where: \.call.isClosed) {
             limiters[index].waiting.removeAll(where: \.call.isClosed)
         }

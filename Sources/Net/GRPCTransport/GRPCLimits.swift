@@ -38,8 +38,12 @@ package struct GRPCLimits: Sendable {
     static let headerBytesPerOverheadFrame = 4 << 10
     /// Further plain HTTP requests that arrive together wait for their turn, as pipelined ones do.
     static let maxBurstRequests = 16
-    /// The bytes that all connections together may read and write in decompression before they yield the event loop.
-    static let inflateBytesPerTurn = 128 << 10
+    /// The work that all connections together may cause before they yield the event loop: the bytes read and written in
+    /// decompression, and `messageCostBytes` for each message of a call after its first.
+    static let inputBytesPerTurn = 128 << 10
+    static let messageCostBytes = 256
+    /// So many messages of a read need no turn, so that the keep-alives of a quiet connection do not wait for a flood.
+    static let freeMessagesPerRead = 16
     /// After this many bytes a connection yields the event loop to others.
     static let maxBytesPerTick = 1 << 20
 }

@@ -19,9 +19,9 @@ package final class GRPCServer {
     package private(set) var isServing: Bool
 
     private(set) var second = 0
-    /// The rest of `GRPCLimits.inflateBytesPerTurn`, and the connections that wait for a later turn.
-    var inflateAllowance = GRPCLimits.inflateBytesPerTurn
-    var inflatingConnections = CircularBuffer<GRPCConnection>()
+    /// The rest of `GRPCLimits.inputBytesPerTurn`, and the connections that wait for a later turn.
+    var turnAllowance = GRPCLimits.inputBytesPerTurn
+    var waitingConnections = CircularBuffer<GRPCConnection>()
     private var connections: [ObjectIdentifier: GRPCConnection] = [:]
     private var isDraining = false
     private var timer: RepeatedTask?

@@ -109,6 +109,21 @@ struct CallTests {
         #expect(responses.last?.watchID == -1 && responses.last?.events.isEmpty == true && responses.last?.header.revision == 501)
     }
 
+    @Test("A flood of progress requests makes the replica answer twice, the second time after the last request")
+    func waitingProgressRequestsAreMerged() throws {
+        let responseStream = CollectingResponseStream()
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream)
+        call.receive(watch("a"))
+        responseStream.isWritable = false
+        put("a")
+        for _ in 0..<1000 { call.receive(progress) }
+        responseStream.isWritable = true
+        call.responsesBecameWritable()
+        #expect(try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self).count { $0.watchID == -1 } == 2)
+        call.receive(progress)
+        #expect(try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self).map(\.watchID) == [-1])
+    }
+
     @Test("A watch ID is free as soon as it is cancelled, and a cancellation is reported only once")
     func cancelledWatchIDIsReusable() throws {
         let responseStream = CollectingResponseStream()

@@ -45,6 +45,8 @@ final class WatchCall: RequestStream, GuardedCall {
     private var rejections: Deque<(after: Int64, response: ByteBuffer)> = []
     /// The watches that have lost their permission and whose cancellation the replica has not reported yet.
     private var revokedCount = 0
+    /// 1 while the replica owes a progress response, and 2 if further requests have arrived since. Those share the next response.
+    private var pendingProgressResponses = 0
     private var isPaused = false
     private var mustResume = false
     private var hasEnded = false
@@ -93,7 +95,9 @@ final class WatchCall: RequestStream, GuardedCall {
             case (1, let request)?:
                 if try !create(request, isRetry: isRetry) { retryAfterCatchUp(at: message) }
             case (2, let request)?: try cancel(request)
-            case (3, _)?: if let stream { context.kv.requestProgress(of: stream) }
+            case (3, _)?:
+                pendingProgressResponses = min(pendingProgressResponses + 1, 2)
+                if pendingProgressResponses == 1, let stream { context.kv.requestProgress(of: stream) }
             default: break
             }
         } catch {
@@ -327,6 +331,9 @@ extension WatchCall: MVCCWatchSink {
         // The events of a revoked watch are dropped, so a notification must not cover it. The request follows its cancellation.
         if watch == nil, revokedCount > 0, let stream { return context.kv.requestProgress(of: stream) }
         responseStream.send(makeResponse(watch.flatMap { watches[$0]?.id } ?? -1, revision: revision))
+        guard watch == nil, pendingProgressResponses > 0 else { return }
+        pendingProgressResponses -= 1
+        if pendingProgressResponses == 1, let stream { context.kv.requestProgress(of: stream) }
     }
 
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
