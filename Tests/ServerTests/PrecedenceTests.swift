@@ -57,6 +57,12 @@ struct PrecedenceTests {
         #expect(outcome.notices.first == "W | pkg/flags: unrecognized environment variable ETCD_ROOT_PASSWORD=***")
     }
 
+    @Test(arguments: ["ETCD_S3_SECRET_KEY": "hunter2", "ETCD_DISCOVERY_PROXY": "http://ann:hunter2@127.0.0.1:1"])
+    func keyOrPasswordOfURLIsNotLogged(name: String, value: String) {
+        let notices = LaunchResult([], environment: [name: value]).notices
+        #expect(notices.contains { $0.hasSuffix(name + "=***") } && !notices.contains { $0.contains("hunter2") }, "\(notices)")
+    }
+
     @Test(
         "An invalid variable exits with 1",
         arguments: [

@@ -116,7 +116,7 @@ struct LiveHistoryAccessTests {
             let users = try member.curl("/etcdserverpb.Auth/UserList", call + origin, as: "root").text
             #expect(users.contains("alice") == origin.isEmpty, "\(users)")
         }
-        for field in ["Origin: https://other.example", "X-Forwarded-For: 192.0.2.1"] {
+        for field in ["Origin: https://other.example", "Sec-Fetch-Site: cross-site", "X-Forwarded-For: 192.0.2.1"] {
             let flags = ["-H", "Content-Type: application/json", "-H", field, "-d", "{}"]
             #expect(try member.curl("/etclite/inspect/v3/status", flags, as: "root").text.contains("permission denied"))
             for path in ["/etclite/upgrade", "/etclite/forget"] {

@@ -176,7 +176,7 @@ extension HTTPConnection {
         if let tlsSession { (request.isEncrypted, request.connectionCommonName) = (true, tlsSession.commonName) }
         if let carrier { (request.isEncrypted, request.connectionCommonName) = (carrier.isEncrypted, carrier.commonName) }
         // Any web page can make a browser present the user's certificate.
-        if request.isEncrypted, request.bytes(of: .origin) != nil { request.connectionCommonName = [] }
+        if request.isEncrypted, request.isFromWebPage { request.connectionCommonName = [] }
         // Only PUT and POST complete in bounded time; other requests must not hold a reservation.
         if request.verb != .put, request.verb != .post { bodyReservation = nil }
         (responseReservation, repeatableRequest) = (nil, request.verb == .get ? request : nil)

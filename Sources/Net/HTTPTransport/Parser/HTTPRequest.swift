@@ -81,6 +81,8 @@ package struct HTTPRequest {
         } ?? false
     }
 
+    var isFromWebPage: Bool { head.fields.origin != nil || withField(.fetchSite) { !$0.equalsIgnoringCase("none") } == true }
+
     package func bytes(of field: HTTPField) -> [UInt8]? {
         withField(field) { span in
             var copy: [UInt8] = []
@@ -94,6 +96,8 @@ package struct HTTPRequest {
 /// The header fields that responders can look up. The parser records the positions of only these.
 package enum HTTPField: Sendable {
     case host, contentType, origin, authorization
+    /// `Sec-Fetch-Site`, which browsers also send where they omit `Origin`. It is `none` if the user, not a page, asked.
+    case fetchSite
     /// `Grpc-Metadata-hasleader`, which etcd's gRPC gateway forwards as metadata.
     case hasLeader
     /// `Grpc-Metadata-Token` or `Grpc-Metadata-Authorization`.
@@ -108,6 +112,7 @@ struct HeadFields {
     var host: Range<Int>?
     var contentType: Range<Int>?
     var origin: Range<Int>?
+    var fetchSite: Range<Int>?
     var authorization: Range<Int>?
     var hasLeader: Range<Int>?
     var token: Range<Int>?
@@ -118,6 +123,7 @@ struct HeadFields {
         case .host: host
         case .contentType: contentType
         case .origin: origin
+        case .fetchSite: fetchSite
         case .authorization: authorization
         case .hasLeader: hasLeader
         case .token: token

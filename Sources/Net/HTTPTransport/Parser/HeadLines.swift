@@ -113,6 +113,8 @@ struct HeadLines {
             if fields.contentType == nil { fields.contentType = range }
         case 13 where name.equalsIgnoringCase("authorization"):
             if fields.authorization == nil { fields.authorization = range }
+        case 14 where name.equalsIgnoringCase("sec-fetch-site"):
+            if fields.fetchSite == nil { fields.fetchSite = range }
         case 14 where name.equalsIgnoringCase("content-length"):
             guard let length = value.decimal, contentLength == nil || contentLength == length else { throw .malformed }
             contentLength = length

@@ -31,7 +31,8 @@ struct EnvironmentVariables {
         for (name, value) in environment.sorted(by: { $0.key < $1.key })
         where name.hasPrefix("ETCD_") && !known.contains(name) {
             // Container images have variables of their own, such as Bitnami's ETCD_ROOT_PASSWORD.
-            let shown = name.contains("PASS") ? "***" : value
+            let isSecret = value.contains("@") || ["PASS", "SECRET", "KEY", "TOKEN"].contains { name.contains($0) }
+            let shown = isSecret ? "***" : value
             notices.append(StartupLogEvent(.warning, "pkg/flags", "unrecognized environment variable \(name)=\(shown)"))
         }
     }
@@ -59,8 +60,9 @@ struct EnvironmentVariables {
         }
         // etcd reads these two as well, but they have no effect once the command line is parsed.
         guard option.name != "version", option.name != "help" else { return }
-        let mayHoldPassword = ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
-        let shown = mayHoldPassword ? "***" : value
+        // A URL has its password before an at sign.
+        let isSecret = value.contains("@") || ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
+        let shown = isSecret ? "***" : value
         if settings.source(of: option.name) == .flag {
             notices.append(
                 StartupLogEvent(
