@@ -24,6 +24,9 @@ struct GoldenFrameTests {
         for purpose in Golden.numbers(of: Handshake.Purpose.self).compactMap(Handshake.Purpose.init) {
             frames["handshake, \(purpose)"] = Frame.wrap(.handshake, Handshake(purpose, from: identity, to: MemberID(2)).encode)
         }
+        var imported = Handshake(.messages, from: identity, to: MemberID(2))
+        imported.importID = 7
+        frames["handshake, imported"] = Frame.wrap(.handshake, imported.encode)
         let reasons = Golden.numbers(of: HandshakeRejection.Reason.self).map { HandshakeRejection.Reason(rawValue: $0) }
         for reason in reasons + [nil] {
             let reply = HandshakeReply(

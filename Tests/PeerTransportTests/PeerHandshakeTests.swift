@@ -77,6 +77,8 @@ struct PeerHandshakeTests {
         #expect(try reason(1) { $0.protocolVersion = 1 } == .incompatibleVersion)
         #expect(try reason(1) { $0.cluster = MemberID(7) } == .clusterMismatch)
         #expect(try reason(1) { _ in } == nil)
+        // A member that was added after an import has no ID of it.
+        #expect(try reason(1) { $0.importID = 7 } == nil)
     }
 
     @Test("The dialing side validates the reply: cluster, member, version and the owner's decision")

@@ -8,9 +8,11 @@ package struct PeerIdentity: Equatable, Sendable {
     package var cluster: MemberID
     package var member: MemberID
     package var program: MemberProgram
+    /// Tells repeated imports of one etcd cluster apart, which have the same IDs. It is 0 for a member that was not imported.
+    package var importID: UInt64
 
-    package init(cluster: MemberID, member: MemberID, program: MemberProgram) {
-        (self.cluster, self.member, self.program) = (cluster, member, program)
+    package init(cluster: MemberID, member: MemberID, program: MemberProgram, importID: UInt64 = 0) {
+        (self.cluster, self.member, self.program, self.importID) = (cluster, member, program, importID)
     }
 }
 
@@ -32,6 +34,8 @@ package struct Handshake: Equatable, Sendable {
     package var from: MemberID
     package var to: MemberID
     package var program: MemberProgram
+    /// See `PeerIdentity.importID`. As the last field, it is omitted if it is 0.
+    package var importID: UInt64
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {
         self.purpose = purpose
@@ -39,6 +43,7 @@ package struct Handshake: Equatable, Sendable {
         from = identity.member
         to = member
         program = identity.program
+        importID = identity.importID
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -50,6 +55,7 @@ package struct Handshake: Equatable, Sendable {
         writer.write(PeerText.bytes(program.etcdVersion))
         writer.write(PeerText.bytes(program.release))
         writer.writeVarint(UInt64(program.latestFormat))
+        if importID != 0 { writer.write(importID) }
     }
 
     /// Fails for malformed input. Fields that a newer version appends are ignored.
@@ -65,6 +71,7 @@ package struct Handshake: Equatable, Sendable {
         self.from = MemberID(from)
         self.to = MemberID(to)
         program = MemberProgram(release: release, etcdVersion: etcdVersion, latestFormat: format)
+        importID = reader.readWord() ?? 0
     }
 }
 

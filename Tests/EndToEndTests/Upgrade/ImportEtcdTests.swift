@@ -187,6 +187,12 @@ struct ImportEtcdTests {
         try node.spawnEtcd()
         #expect(try node.member.awaitTermination() != .exit(0) && node.member.log.contains("member/snap/db"))
 
+        #expect(try Self.dryRun(node, temporary: testDir.path).text.contains("already has etclite's data"))
+        try Files.write([UInt8](repeating: 1, count: 1 << 14), to: node.database)
+        try node.member.spawn(bootstrapFlags: node.flags)
+        try node.expectRejection("use etcliteutl restore")
+        Files.remove(node.database)
+
         // A lost log is not replaced with etcd's outdated data.
         for name in Files.names(node.directory + "/member") where name.hasPrefix("log.db") {
             Files.remove(node.directory + "/member/" + name)
@@ -308,6 +314,32 @@ struct ImportEtcdTests {
         try Files.copy(testDir("copy"), to: last.directory)
         try last.spawnImport()
         try last.expectRejection("was imported before")
+    }
+
+    @Test("A member that missed the undoing of an import cannot bring its writes into the next import")
+    func memberOfAnUndoneImportIsRejected() throws {
+        let testDir = try TestDirectory()
+        let nodes = try Self.etcd(["a", "b", "c"], in: testDir)
+        let (undone, stale) = (nodes[..<2], nodes[2])
+        for node in nodes { try node.stop() }
+        for node in nodes { try node.spawnImport() }
+        try stale.put(100..<130)
+        for node in nodes { try node.stop() }
+        for node in undone {
+            Files.remove(node.directory + "/member")
+            try FileManager.default.moveItem(
+                atPath: node.directory + "/etcd-original/member", toPath: node.directory + "/member")
+            try node.spawnImport()
+        }
+        try nodes[0].put(20..<22)
+        let keys = try nodes[1].keys()
+        for node in undone { try node.stop() }
+
+        // It has the longest log, and would win the election.
+        for node in [stale, nodes[0]] { try node.spawnImport() }
+        for node in [stale, nodes[0]] { try node.member.awaitLog("from different imports") }
+        try nodes[1].spawnImport()
+        for node in undone { #expect(try node.keys() == keys && keys.count == 22) }
     }
 
     @Test("A cluster that grew as with kubeadm keeps its voters and its learner, whatever --initial-cluster says")

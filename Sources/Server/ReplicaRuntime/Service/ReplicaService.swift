@@ -27,6 +27,7 @@ package final class ReplicaService: @unchecked Sendable {
     ///
     /// - Parameters:
     ///   - peerTLS: The TLS policy for `https` peer URLs.
+    ///   - importID: See `PeerIdentity.importID`.
     ///   - logEvent: Receives events for the server log, on any thread.
     ///   - fail: Called on a fatal storage error or corruption. Must end the process.
     ///   - onStart: Called on the loop just before the replica starts, and therefore before `onRemoved` and `onPublished`.
@@ -36,7 +37,7 @@ package final class ReplicaService: @unchecked Sendable {
     package static func open(
         _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings = .off,
         on loop: any EventLoop, peerTLS: TLSPolicy = .system, peerLimits: PeerLimits = PeerLimits(), scrubber: Scrubber? = nil,
-        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
+        importID: UInt64 = 0, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
         logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in }, fail: @escaping @Sendable (StorageError) -> Never,
         onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
         onPublished: @escaping @Sendable () -> Void
@@ -56,7 +57,8 @@ package final class ReplicaService: @unchecked Sendable {
             fail: { fail(.failed($0)) }, onRemoved: onRemoved)
         let replica = Replica(configuration, opened.stored, host: host)
         let service = ReplicaService(loop: loop, replica: replica, files: files, queues: queues, network: network)
-        let peerIdentity = PeerIdentity(cluster: identity.cluster, member: identity.member, program: configuration.program)
+        let peerIdentity = PeerIdentity(
+            cluster: identity.cluster, member: identity.member, program: configuration.program, importID: importID)
         let mailbox = try LoopMailbox(loop: loop) { [weak service] in
             service?.onLoop.receive($0)
         } forward: { [weak service] in

@@ -52,6 +52,7 @@ struct ImportDryRun {
     private mutating func checkDirectory() throws(StorageError) {
         let directory = DataDirectory(path: configuration.dataDirectory)
         guard directory.holdsEtcdFiles else {
+            if directory.isInitialised { return reject("\(directory.path) already has etclite's data; give etcd's --data-dir") }
             return reject("\(directory.path) holds no files of etcd, so a new member would start empty; check --data-dir")
         }
         var status = stat()

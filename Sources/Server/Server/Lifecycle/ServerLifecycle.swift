@@ -320,7 +320,7 @@ final class ServerLifecycle: @unchecked Sendable {
                 try ReplicaService.open(
                     directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
                     peerLimits: configuration.peerConnections.limits,
-                    scrubber: scrubber, logEvent: { log.write($0) },
+                    scrubber: scrubber, importID: importVote?.source?.importID ?? 0, logEvent: { log.write($0) },
                     logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
                     onStart: {
                         self.replica = $0

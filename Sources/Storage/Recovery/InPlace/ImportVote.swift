@@ -57,6 +57,8 @@ package struct ImportVote: Codable, Equatable, Sendable {
         package var term: UInt64
         /// The voters and learners of the imported cluster.
         package var members: [Peer]
+        /// A random number, by which a member that is left from an undone import is kept out of the next one.
+        package var importID: UInt64?
     }
 
     package let cluster: UInt64
@@ -113,6 +115,6 @@ package struct ImportVote: Codable, Equatable, Sendable {
     private mutating func win(term: UInt64, members: [UInt64]) {
         source = Source(
             member: member, index: max(log.lastIndex, log.committed), term: max(term, log.term, log.lastTerm),
-            members: log.peers.filter { members.contains($0.id) })
+            members: log.peers.filter { members.contains($0.id) }, importID: .random(in: 1 ... .max))
     }
 }

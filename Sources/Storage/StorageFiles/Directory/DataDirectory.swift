@@ -78,6 +78,11 @@ package final class DataDirectory {
         if FileOperations.exists(path + "/proxy"), FileOperations.exists(member) {
             throw .rejected("invalid datadir. Both member and proxy directories exist.")
         }
+        if holdsEtcdFiles, isInitialised {
+            throw .rejected(
+                "\(member) has etclite's data, but also files of etcd or a snapshot in snap or wal; move those away. To restore "
+                    + "a snapshot, use etcliteutl restore")
+        }
         if holdsEtcdFiles {
             throw .rejected(
                 "\(path) belongs to etcd (it has files in member/wal or member/snap); give etclite its own directory with --data-dir"
