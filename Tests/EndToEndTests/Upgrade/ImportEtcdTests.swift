@@ -254,7 +254,7 @@ struct ImportEtcdTests {
         let report = try Self.dryRun(node, temporary: temporary.path).text
         let space = try #require(report.firstMatch(of: /space: (\d+) MiB needed .*, (\d+) MiB free/), "\(report)")
         let (needed, free) = (try #require(Int(space.1)), try #require(Int(space.2)))
-        try #require(needed > 2 * (Files.read(node.database).count >> 20) + 33, "\(report)")
+        try #require(needed > 2 * (Files.size(node.database) >> 20) + 33, "\(report)")
 
         try Files.write([UInt8](repeating: 1, count: (free - needed + 1) << 20), to: disk.path + "/filler")
         #expect(try Self.dryRun(node, temporary: temporary.path).termination == .exit(1))
