@@ -40,8 +40,6 @@ struct InputTests {
         try client.send(0, isLast ? 1 : 0, stream, data)
     }
 
-    private func runTurns(_ client: TestClient) { client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(500)) }
-
     @Test("Compressed, empty, concatenated and plain messages of one stream arrive in order")
     func messagesArriveInOrder() throws {
         let client = try TestClient()
@@ -59,7 +57,7 @@ struct InputTests {
         #expect(TestClient.response(try client.frames(), stream: 5).text == "meanwhile")
         #expect(client.responder.events == ["/t/Hold", "/t/Hold", "/t/Echo"])
         #expect(client.server.bufferedBytes > GRPCLimits.inputBytesPerTurn)
-        runTurns(client)
+        client.runTurns()
         #expect(client.responder.events.dropFirst(3).map(\.utf8.count) == [1 << 20, 1, 9, 2, 9])
         #expect(client.server.bufferedBytes == 0)
     }
@@ -78,7 +76,7 @@ struct InputTests {
         #expect(client.responder.events == ["/t/Hold", "/t/Hold"])
         client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(3))
         #expect(client.responder.events.dropFirst(2).map(\.utf8.count) == [1, 9])
-        runTurns(client)
+        client.runTurns()
         #expect(client.responder.events.dropFirst(4).map(\.utf8.count) == [1 << 20, 9])
     }
 
@@ -99,7 +97,7 @@ struct InputTests {
         for _ in 0..<100 { try other.writeInbound(keepAlive) }
         #expect(client.responder.events.count { $0 == "alive" } == 100)
         #expect(client.responder.events.count { Int($0) != nil } < 600)
-        runTurns(client)
+        client.runTurns()
         #expect(client.responder.events.filter { Int($0) != nil } == flood && client.responder.events.last == "input end")
         #expect(client.server.bufferedBytes == 0)
     }
@@ -110,7 +108,7 @@ struct InputTests {
         limits.maxMessageBytes = 300_000
         let client = try TestClient(limits)
         try hold(client, Self.letters(bytes))
-        runTurns(client)
+        client.runTurns()
         let trailers = TestClient.response(try client.frames(), stream: 1).trailers
         #expect(trailers.contains("after decompression larger than max") != isServed, "\(trailers)")
         #expect(client.responder.events.count == (isServed ? 3 : 1) && client.server.bufferedBytes == 0)
@@ -121,7 +119,7 @@ struct InputTests {
         let loop = EmbeddedEventLoop()
         let client = try TestClient(budget: MemoryBudget(maxBytes: 200_000, loop: loop))
         try hold(client, Self.letters(2 << 20))
-        runTurns(client)
+        client.runTurns()
         #expect(TestClient.response(try client.frames(), stream: 1).trailers.contains("too many requests"))
         #expect(client.responder.events == ["/t/Hold"] && client.server.bufferedBytes == 0)
         loop.advanceTime(by: .seconds(5))
@@ -133,7 +131,7 @@ struct InputTests {
         try hold(client, Self.letters(1 << 20), isLast: false)
         try client.send(3, 0, 1, [0, 0, 0, 8])
         try hold(client, Self.letters(2), stream: 3)
-        runTurns(client)
+        client.runTurns()
         #expect(client.responder.events == ["/t/Hold", "/t/Hold", "aa", "input end"] && client.server.bufferedBytes == 0)
     }
 

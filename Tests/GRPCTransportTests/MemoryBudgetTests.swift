@@ -21,9 +21,11 @@ struct MemoryBudgetTests {
         let requests = Array([[UInt8]](repeating: TestClient.message([1, 2]), count: 2000).joined())
         for _ in 0..<10 { try client.send(0, 0, 1, requests) }
         try client.send(0, 1, 1, [])
+        client.runTurns()
         #expect(client.server.receivedBytes < 20_000, "responses stop at one call's limit on unsent bytes")
         #expect((140_000..<300_000).contains(client.server.bufferedBytes))
         for stream: UInt32 in [0, 1] { try client.send(8, 0, stream, [0, 0x20, 0, 0]) }
+        client.runTurns()
         let frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 140_000 && frames.last?.flags == 5)
         #expect(client.server.budget.usedBytes == 0)

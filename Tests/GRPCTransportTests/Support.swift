@@ -146,6 +146,9 @@ final class TestClient {
         try send(0, 1, stream, Self.message(Array(text.utf8)))
     }
 
+    /// Lets the server deliver the input that waits for a later turn.
+    func runTurns() { channel.embeddedEventLoop.advanceTime(by: .milliseconds(500)) }
+
     /// The frames received since the last call, without SETTINGS, WINDOW_UPDATE and PING unless `all` is set.
     func frames(all: Bool = false) throws -> [TestFrame] {
         channel.embeddedEventLoop.run()

@@ -14,31 +14,6 @@ import Testing
 @testable import APICommon
 @testable import V3API
 
-/// A response stream that collects messages and whose writability the test controls.
-private final class CollectingResponseStream: ResponseStream {
-    var isWritable = true
-    var onFinish: () -> Void = {}
-    private(set) var messages: [ByteBuffer] = []
-    private(set) var stateBytes = 0
-    private(set) var pauses = 0
-    private(set) var end: V3Error??
-
-    func send(_ message: ByteBuffer) { messages.append(message) }
-    func flush() {}
-    func pauseRequests() { pauses += 1 }
-    func resumeRequests() { pauses -= 1 }
-    func chargeState(_ bytes: Int) { stateBytes += bytes }
-    func finish(_ error: V3Error?) {
-        end = .some(error)
-        onFinish()
-    }
-
-    func takeMessages<Response: SwiftProtobuf.Message>(as _: Response.Type) throws -> [Response] {
-        defer { messages = [] }
-        return try messages.map { try Response(serializedBytes: Array($0.readableBytesView)) }
-    }
-}
-
 /// Tests v3 calls without a transport: the responses that a client gets, and their order.
 @Suite("v3 calls")
 struct CallTests {
