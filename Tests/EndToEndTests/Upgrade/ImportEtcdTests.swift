@@ -323,6 +323,7 @@ struct ImportEtcdTests {
         let (undone, stale) = (nodes[..<2], nodes[2])
         for node in nodes { try node.stop() }
         for node in nodes { try node.spawnImport() }
+        for node in nodes { try node.member.awaitReady() }
         try stale.put(100..<130)
         for node in nodes { try node.stop() }
         for node in undone {
