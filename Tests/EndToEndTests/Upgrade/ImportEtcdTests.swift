@@ -335,7 +335,6 @@ struct ImportEtcdTests {
         try nodes[0].put(20..<22)
         let keys = try nodes[1].keys()
         for node in undone { try node.stop() }
-
         // It has the longest log, and would win the election.
         for node in [stale, nodes[0]] { try node.spawnImport() }
         for node in [stale, nodes[0]] { try node.member.awaitLog("from different imports") }
