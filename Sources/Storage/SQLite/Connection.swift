@@ -223,19 +223,6 @@ package final class Connection {
 
     package var changes: Int { Int(sqlite3_changes64(handle)) }
 
-    /// Runs SQLite's integrity check, which reads every page that is in use, and throws its first finding.
-    package func checkIntegrity() throws(SQLiteError) {
-        etclite_page_checksum_forget_corrupt_page()
-        var result = try text("PRAGMA integrity_check(1)") ?? ""
-        // SQLite 3.40 can skip the freelist of a database with views. This form checks it (sqlite.org/pragma.html#pragma_integrity_check).
-        if result == "ok" { result = try text("PRAGMA integrity_check(sqlite_schema)") ?? "" }
-        guard result != "ok" else { return }
-        // Of a wrong checksum, SQLite says only that it could not get the page.
-        let page = etclite_page_checksum_corrupt_page()
-        let message = page == 0 ? result.replacing("\n", with: " ") : "the checksum of page \(page) is wrong"
-        throw SQLiteError(extendedCode: SQLITE_CORRUPT, message: message, file: path, sql: "PRAGMA integrity_check")
-    }
-
     func makeError(_ result: Int32, sql: String?) -> SQLiteError {
         let extended = handle == nil ? result : sqlite3_extended_errcode(handle)
         if extended == SQLITE_READONLY, !isReadOnly { return readOnlyHeaderError(sql) }

@@ -17,16 +17,21 @@ struct ScrubTests {
         return fixture
     }
 
+    /// Returns the bytes of the file afterwards.
+    private func edit(_ path: String, _ sql: String) throws -> [UInt8] {
+        let connection = try Connection(path, as: .stateWriter)
+        try connection.execute(sql)
+        try connection.checkpoint(.truncate)
+        connection.close()
+        return try Files.read(path)
+    }
+
     @Test func everyPageOfEveryTableAndIndexIsRead() throws {
         let temporary = try TemporaryDirectory()
         let path = temporary.file("tree.db")
         try makeState(path).close()
-        let connection = try Connection(path, as: .stateWriter)
-        try connection.execute("PRAGMA incremental_vacuum")
-        try connection.checkpoint(.truncate)
-        connection.close()
+        let original = try edit(path, "PRAGMA incremental_vacuum")
         _ = try StateCheck.run(path)
-        let original = try Files.read(path)
         for page in 1..<original.count / 4096 {
             var bytes = original
             bytes[page * 4096 + 2000] ^= 1
@@ -41,22 +46,47 @@ struct ScrubTests {
         let temporary = try TemporaryDirectory()
         let path = temporary.file("tree.db")
         try makeState(path).close()
-        func edit(_ sql: String) throws -> [UInt8] {
-            let connection = try Connection(path, as: .stateWriter)
-            try connection.execute(sql)
-            try connection.checkpoint(.truncate)
-            connection.close()
-            return try Files.read(path)
-        }
         let earlier = try edit(
-            "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(80000); UPDATE state SET filler = NULL")
-        var bytes = try edit("UPDATE state SET filler = zeroblob(20000)")
+            path, "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(80000); UPDATE state SET filler = NULL")
+        var bytes = try edit(path, "UPDATE state SET filler = zeroblob(20000)")
         try StateCheck.run(path)
         // The header has the number of the first trunk page of the freelist at offset 32.
         let trunk = (Int(bytes[35]) - 1) * 4096..<Int(bytes[35]) * 4096
         bytes[trunk] = earlier[trunk]
         try Files.write(bytes, to: path)
         #expect(throws: StorageError.self) { try StateCheck.run(path) }
+    }
+
+    @Test func pagesThatALostWriteOfTheHeaderTookOffTheFreelistAreFound() throws {
+        let temporary = try TemporaryDirectory()
+        let path = temporary.file("tree.db")
+        try makeState(path).close()
+        let earlier = try edit(
+            path, "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(20000); PRAGMA incremental_vacuum")
+        var bytes = try edit(path, "UPDATE state SET filler = NULL")
+        try StateCheck.run(path)
+        bytes[..<4096] = earlier[..<4096]
+        try Files.write(bytes, to: path)
+        let error = #expect(throws: StorageError.self) { try StateCheck.run(path) }
+        #expect(error?.isCorruption == true)
+    }
+
+    /// A wrong count would make a sound member heal. The sizes lie around the second page of the pointer map, number 820.
+    @Test func soundFileOfAnySizePassesTheCountOfPages() throws {
+        let temporary = try TemporaryDirectory()
+        let connection = try Connection(temporary.file("pages.db"), as: .stateWriter)
+        defer { connection.close() }
+        try connection.checkIntegrity()
+        try connection.execute("CREATE TABLE t(v); CREATE VIEW w AS SELECT 1; INSERT INTO t VALUES (zeroblob(810 * 4084))")
+        var sizes: Set<Int64> = []
+        for sql in ["INSERT INTO t VALUES (zeroblob(3000))", "DELETE FROM t WHERE rowid = (SELECT max(rowid) FROM t)"] {
+            for _ in 0..<12 {
+                try connection.execute(sql)
+                try connection.checkIntegrity()
+                sizes.insert(try #require(try connection.integer("PRAGMA page_count")))
+            }
+        }
+        #expect(sizes.isSuperset(of: [819, 821]))
     }
 
     @Test func duplicateRowInTheStateDatabaseLeadsToHealing() {

@@ -74,10 +74,10 @@ final class PageFile {
 
     private lazy var pointerMap: (children: [UInt32: [UInt32]], isComplete: Bool) = {
         guard hasPointerMap else { return ([:], false) }
-        let (entries, lockPage) = (PageFile.usableBytes / 5, (1 << 30) / PageFile.pageBytes + 1)
+        let (entries, layout) = (PageFile.usableBytes / 5, PageLayout(pageBytes: PageFile.pageBytes))
         var (children, isComplete) = ([UInt32: [UInt32]](), isPageCountExact)
         for start in stride(from: 2, to: Int(pageCount), by: entries + 1) {
-            let number = start == lockPage ? start + 1 : start
+            let number = layout.mapPage(of: start)
             guard let map = page(UInt32(number)) else {
                 isComplete = false
                 continue

@@ -176,17 +176,11 @@ package final class FullVerification {
     func checkStructure(_ connection: Connection) -> Bool {
         progress?("checking the structure of \(connection.path)", 0, nil)
         let problems = attempt(connection.path) { () throws(StorageError) in
-            try mapErrors { () throws(SQLiteError) in
-                let rows = try connection.prepare("PRAGMA integrity_check(\(FullVerification.maxFindings))")
-                var problems: [String] = []
-                while try rows.step() { problems.append(rows.text(0)) }
-                // See `Connection.checkIntegrity`.
-                return problems == ["ok"] ? [try connection.text("PRAGMA integrity_check(sqlite_schema)") ?? ""] : problems
-            }
+            try mapErrors { () throws(SQLiteError) in try connection.integrityProblems(limit: FullVerification.maxFindings) }
         }
         guard let problems else { return false }
-        for problem in problems where problem != "ok" { report(connection.path, "the structure", problem) }
-        return problems == ["ok"]
+        for problem in problems { report(connection.path, "the structure", problem) }
+        return problems.isEmpty
     }
 
     func checkSchema(_ connection: Connection, _ catalogue: [Migration], allowing: Set<String> = []) {

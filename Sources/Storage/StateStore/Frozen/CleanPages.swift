@@ -10,6 +10,7 @@ package final class CleanPages {
     package let pageBytes: Int
     package let pageCount: Int
     private let connection: Connection
+    private let layout: PageLayout
     /// A page without its checksum.
     private let usableBytes: Int
     /// One bit for each page on the freelist.
@@ -30,6 +31,7 @@ package final class CleanPages {
         (pageBytes, pageCount) = try mapErrors { () throws(SQLiteError) in
             (try connection.pageBytes(), Int(try connection.integer("PRAGMA page_count") ?? 0))
         }
+        layout = PageLayout(pageBytes: pageBytes)
         usableBytes = pageBytes - PageChecksum.bytes
         free = [UInt64](repeating: 0, count: pageCount / 64 + 1)
         try readFreelist()
@@ -68,8 +70,8 @@ package final class CleanPages {
 
     private func unusedRanges(of page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
         // The lock-byte page (1.4) and the leaves of the freelist may never have been written, and then have no checksum.
-        if number == lockPage { return [0..<usableBytes] }
-        if number > 1, number == mapPage(of: number) {
+        if number == layout.lockPage { return [0..<usableBytes] }
+        if number > 1, number == layout.mapPage(of: number) {
             try verify(page, number)
             return []
         }
@@ -168,16 +170,8 @@ package final class CleanPages {
 
     private func isFree(_ number: Int) -> Bool { free[number / 64] & 1 << UInt64(number % 64) != 0 }
 
-    private var lockPage: Int { (1 << 30) / pageBytes + 1 }
-
-    private func mapPage(of number: Int) -> Int {
-        let group = usableBytes / 5 + 1
-        let first = (number - 2) / group * group + 2
-        return first == lockPage ? first + 1 : first
-    }
-
     private func entry(of number: Int) throws(StorageError) -> (kind: Kind, parent: Int) {
-        let mapNumber = mapPage(of: number)
+        let mapNumber = layout.mapPage(of: number)
         guard number > mapNumber else { throw corruption(mapNumber, "the pointer map is invalid") }
         if maps.count > 64 { maps.removeAll() }
         let map = if let cached = maps[mapNumber] { cached } else { try verifiedPage(mapNumber) }
