@@ -25,20 +25,30 @@ package enum Allocator {
         }
     }
 
-    /// Ends `keepSparePages` if it is due. Each arena shrinks when it next frees a large block.
-    static func expireSparePages() {
+    /// Ends `keepSparePages` and returns free pages, each when it is due. Call it at least once a second, also under load.
+    ///
+    /// Short-lived threads take the arenas in turn, so over hours each grows to the size of the largest job. Later allocations
+    /// spread over those free pages, and a member that is never idle would keep them all.
+    static func maintain() {
+        let now = WallClock.monotonic
         sparePagesDeadline.withLockedValue { deadline in
-            guard let due = deadline, WallClock.monotonic > due else { return }
+            guard let due = deadline, now > due else { return }
+            // Each arena shrinks when it next frees a large block.
             _ = mallopt?(trimThreshold, usualSpareBytes)
             deadline = nil
         }
+        if now > nextTrim.withLockedValue({ $0 }) { returnFreePages() }
     }
 
     /// Returns the free pages between allocated blocks; by itself glibc trims only the end of each arena. This blocks other
-    /// allocations for about a millisecond, so call it when idle.
-    static func returnFreePages() { _ = trim?(0) }
+    /// allocations for about a millisecond, and the pages fault when they are used again.
+    static func returnFreePages() {
+        _ = trim?(0)
+        nextTrim.withLockedValue { $0 = WallClock.monotonic + 5_000_000_000 }
+    }
 
     private static let sparePagesDeadline = NIOLockedValueBox<Int64?>(nil)
+    private static let nextTrim = NIOLockedValueBox<Int64>(0)
     private static let usualSpareBytes: CInt = 256 << 10
 
     // int mallopt(int param, int value), with M_TRIM_THRESHOLD and M_MMAP_THRESHOLD (man 3 mallopt).

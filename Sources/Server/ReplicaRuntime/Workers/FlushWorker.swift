@@ -219,7 +219,7 @@ final class FlushWorker: @unchecked Sendable {
             let slice = min(remaining, WriteRetry.inspectionMilliseconds)
             let items = inbox.takeAll(timeoutMilliseconds: slice)
             remaining -= slice
-            Allocator.expireSparePages()
+            Allocator.maintain()
             let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
             if !hasFiles || !items.isEmpty || remaining == 0 { return (items, hasFiles) }
         }

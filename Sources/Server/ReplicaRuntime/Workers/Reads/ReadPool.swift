@@ -149,12 +149,8 @@ final class ReadPool: Sendable {
             environment.fail(error)
         }
         file.close()
-        let others = state.withLockedValue { state in
-            state.threads -= 1
-            return state.threads
-        }
+        state.withLockedValue { $0.threads -= 1 }
         threadEnded.notifyAll()
-        if others == 1 { Allocator.returnFreePages() }
     }
 
     private func runJobs(_ file: RevisionReader) throws(StorageError) {
