@@ -29,12 +29,15 @@ extension Connection {
 
     /// Compares the size of the file with the pages of the tables (sqlite.org/dbstat.html) and of the freelist.
     private func pageCountProblem() throws(SQLiteError) -> String? {
-        guard sqlite3_compileoption_used("ENABLE_DBSTAT_VTAB") != 0 else { return nil }
-        // One statement, so that all numbers are of one transaction. With its argument, `dbstat` cannot be a view of the file.
+        // An operator's own table or view would hide the built-in one of the same name.
+        guard sqlite3_compileoption_used("ENABLE_DBSTAT_VTAB") != 0,
+            try integer("SELECT count(*) FROM sqlite_schema WHERE name LIKE 'dbstat' OR name LIKE 'pragma%'") == 0
+        else { return nil }
+        // One statement, so that all numbers are of one transaction.
         let row = try prepare(
             """
-            SELECT (SELECT count(*) FROM dbstat('main')), freelist_count, page_count, page_size, auto_vacuum
-            FROM pragma_freelist_count(), pragma_page_count(), pragma_page_size(), pragma_auto_vacuum()
+            SELECT (SELECT count(*) FROM dbstat), freelist_count, page_count, page_size, auto_vacuum
+            FROM pragma_freelist_count, pragma_page_count, pragma_page_size, pragma_auto_vacuum
             """)
         defer { row.reset() }
         guard try row.step() else { return nil }

@@ -89,6 +89,15 @@ struct ScrubTests {
         #expect(sizes.isSuperset(of: [819, 821]))
     }
 
+    @Test(arguments: ["DBstat", "pragma_page_count"])
+    func operatorsTableWithABuiltInNameIsNoCorruption(name: String) throws {
+        let temporary = try TemporaryDirectory()
+        let path = temporary.file("tree.db")
+        try makeState(path).close()
+        _ = try edit(path, "CREATE TABLE \(name)(note)")
+        try StateCheck.run(path)
+    }
+
     @Test func duplicateRowInTheStateDatabaseLeadsToHealing() {
         let directory = DataDirectory(path: "/data")
         let error = SQLiteError(extendedCode: 1555, message: "UNIQUE constraint failed", file: directory.stateDatabase)

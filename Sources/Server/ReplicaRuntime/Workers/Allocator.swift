@@ -41,10 +41,12 @@ package enum Allocator {
     }
 
     /// Returns the free pages between allocated blocks; by itself glibc trims only the end of each arena. This blocks other
-    /// allocations for about a millisecond, and the pages fault when they are used again.
+    /// allocations: usually for a millisecond, but for tens of them if a large heap has thousands of holes.
     static func returnFreePages() {
+        let start = WallClock.monotonic
         _ = trim?(0)
-        nextTrim.withLockedValue { $0 = WallClock.monotonic + 5_000_000_000 }
+        // `maintain` repeats it after five seconds, and spends at most a thousandth of the time on it.
+        nextTrim.withLockedValue { $0 = start + max(5_000_000_000, 1000 * (WallClock.monotonic - start)) }
     }
 
     private static let sparePagesDeadline = NIOLockedValueBox<Int64?>(nil)

@@ -149,8 +149,12 @@ final class ReadPool: Sendable {
             environment.fail(error)
         }
         file.close()
-        state.withLockedValue { $0.threads -= 1 }
+        let others = state.withLockedValue { state in
+            state.threads -= 1
+            return state.threads
+        }
         threadEnded.notifyAll()
+        if others == 1 { Allocator.returnFreePages() }
     }
 
     private func runJobs(_ file: RevisionReader) throws(StorageError) {
