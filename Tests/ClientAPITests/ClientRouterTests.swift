@@ -140,8 +140,9 @@ struct ClientRouterTests {
     func eachUnavailableReasonHasDistinctMessage() throws {
         let server = try APIServer()
         let reasons: [Unavailable] = [
-            .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskFull, .filesLocked, .filesRemoved,
-            .servedByOthers, .overloaded, .failed("it is so"),
+            .servedByOthers, .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskFull,
+            .filesLocked, .filesRemoved,
+            .diskHangs(.log), .lagging, .unheard, .overloaded, .failed("it is so"),
             .corrupt,
         ]
         var texts: Set<String> = []

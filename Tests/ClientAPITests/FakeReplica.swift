@@ -66,10 +66,11 @@ final class FakeReplica: V2Backend {
         status.name = "default"
         status.leader = leader
         status.isLeader = leader == status.memberID
-        status.writeStall = isDiskFull ? .diskFull : nil
+        status.fault = isDiskFull ? .diskFull : nil
         status.startTime = 1_533_219_900_000_000_000
         status.leaderSince = 1_533_219_901_500_000_000
         status.term = 2
+        status.appliedTerm = 2
         status.commitIndex = raftIndex
         status.appliedIndex = raftIndex
         status.keysIndex = tree.index
@@ -103,6 +104,8 @@ final class FakeReplica: V2Backend {
     }
 
     private func apply(_ command: Command, _ completion: (ProposalResult) -> Void) {
+        var command = command
+        command.startTTL(at: statusNow())
         onApply?(command)
         raftIndex += 1
         cachedListings = [:]

@@ -13,7 +13,7 @@ struct KeysQueryTests {
         var parameters = KeysParameters()
         let bytes = Array(text.utf8)
         try parameters.add(bytes.span)
-        return try KeysQuery.operation(verb, TreePath("/a"), parameters) { 1_000_000_000 }
+        return try KeysQuery.operation(verb, TreePath("/a"), parameters)
     }
 
     private func command(_ verb: HTTPVerb, _ text: String) throws -> Command {
@@ -71,7 +71,9 @@ struct KeysQueryTests {
             ("ttl=18446744073709551615", nil),
         ])
     func ttlBecomesExpirationUnlessItOverflows(text: String, expected: Int64?) throws {
-        #expect(try command(.put, text).expiration == expected)
+        var command = try command(.put, text)
+        command.startTTL(at: 1_000_000_000)
+        #expect(command.expiration == expected)
     }
 
     @Test("refresh is ignored for operations that only create")

@@ -112,23 +112,21 @@ struct CommandCodecTests {
         }
     }
 
-    @Test("Shifting a command to another time moves its expiration and changes nothing else")
-    func shiftingTimeMovesOnlyExpiration() throws {
+    @Test("Stamping a command starts its TTL, and changes nothing else but the time")
+    func stampingStartsTheTTL() throws {
         var command = Command(.set, TreePath("/ttl"))
         command.value = [1, 2]
         command.previousValue = [3]
-        command.expiration = 1_060
+        command.ttl = 60
         let payload = CommandCodec.encode(command, time: 1_000, client: [4], request: 5)
-        let shifted = CommandCodec.shifted(payload, to: 400)
-        command.expiration = 460
-        #expect(shifted == CommandCodec.encode(command, time: 400, client: [4], request: 5))
-        command.expiration = nil
-        let plain = CommandCodec.encode(command, time: 1_000, client: [4], request: 5)
-        #expect(CommandCodec.shifted(plain, to: 400) == CommandCodec.encode(command, time: 400, client: [4], request: 5))
-        // A peer may send anything.
-        command.expiration = .max
-        let extreme = CommandCodec.encode(command, time: .min, client: [], request: 0)
-        #expect(CommandCodec.decode(CommandCodec.shifted(extreme, to: .max)) != nil)
+        #expect(CommandCodec.decode(payload) == command && CommandCodec.hasTTL(payload))
+        let stamped = CommandCodec.stamped(payload, at: 400, ttlClockOffset: 7)
+        command.ttl = nil
+        command.expiration = 467
+        command.ttlClockOffset = 7
+        #expect(stamped == CommandCodec.encode(command, time: 400, client: [4], request: 5) && !CommandCodec.hasTTL(stamped))
+        let endless = try #require(CommandCodec.decode(CommandCodec.stamped(payload, at: .max, ttlClockOffset: .max)))
+        #expect(endless.expiration == nil)
     }
 
     @Test("An unknown kind, version or operation is rejected")

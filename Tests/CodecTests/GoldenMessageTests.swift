@@ -38,6 +38,10 @@ struct GoldenMessageTests {
         var messages = raftMessages
         messages["forward"] = .forward(from: from, to: to, term: 1, number: 2, payloads: [payload])
         messages["forwarded"] = .forwarded(from: from, to: to, term: 1, number: 2)
+        var health = HealthReport()
+        health.hearsReceiver = false
+        (health.commit, health.logMilliseconds, health.stateMilliseconds, health.lagMilliseconds) = (1, 2, 3, 4)
+        messages["health report"] = .health(from: from, to: to, health)
         messages["denied"] = .denied(from: from, to: to, term: 1, request: 2)
         messages["lease request"] = .leaseRequest(from: from, to: to, term: 1, number: 2, lease: -3, renews: true)
         let results: [String: LeaseLookupResult] = [

@@ -87,7 +87,7 @@ struct MemoryStores {
     mutating func apply(_ payload: EntryPayload) {
         if let command = CommandCodec.decode(payload) {
             precondition(CommandCodec.decode(CommandCodec.encode(command, time: 0, client: [], request: 0)) == command)
-            _ = CommandCodec.shifted(payload, to: 1 << 60)
+            _ = CommandCodec.stamped(payload, at: 1 << 60)
             apply(command, at: payload.time)
         } else if let command = MVCCCodec.decode(payload) {
             precondition(MVCCCodec.decode(MVCCCodec.encode(command, time: 0, client: [], request: 0)) == command)
@@ -149,6 +149,7 @@ private enum PeerSeeds {
             raft(.readIndexReply(context: 1, index: 4)), raft(.append(previous: position, entries: [entry], commit: 4), [.empty]),
             .denied(from: from, to: to, term: 2, request: 1),
             .leaseResponse(from: from, to: to, term: 2, number: 1, .alive(granted: 9, remaining: 3)),
+            .health(from: from, to: to, HealthReport()),
         ]
         return others + entries.map { .forward(from: from, to: to, term: 2, number: 1, payloads: $0) }
     }

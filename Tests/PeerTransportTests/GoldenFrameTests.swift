@@ -35,7 +35,7 @@ struct GoldenFrameTests {
             frames["handshake reply, " + (reason.map { "\($0)" } ?? "accepted")] = Frame.wrap(reply.frame)
         }
         for source in Golden.numbers(of: ClockReading.Source.self).compactMap(ClockReading.Source.init) {
-            frames["time, \(source)"] = Frame.wrap(.time, ClockReading(source, systemTime: 1, ttlTime: 2, time: 3).write)
+            frames["time, \(source)"] = Frame.wrap(.time, ClockReading(source, term: 4, systemTime: 1, ttlTime: 2, time: 3).write)
         }
         var body = ByteWriter()
         PeerMessageCodec.encode(message, into: &body)

@@ -107,7 +107,7 @@ final class TestMember: Sendable {
                 record.onEvent?($0)
             },
             log: { record.logEvents.append($0) },
-            clock: { record.time.map { ClockReading(.leader, systemTime: 1, ttlTime: 2, time: $0) } },
+            clock: { record.time.map { ClockReading(.leader, term: 1, systemTime: 1, ttlTime: 2, time: $0) } },
             clockReceived: { time, _ in record.receivedTimes.append(time.time) },
             snapshotOffered: { _, _ in record.offerRejection },
             snapshotReceived: { header, from, path, reply in

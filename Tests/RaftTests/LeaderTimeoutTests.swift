@@ -1,7 +1,7 @@
 import Raft
 import Testing
 
-@Suite("Leader timeout: early after regular heartbeats, conservative otherwise")
+@Suite("Leader timeout")
 struct LeaderTimeoutTests {
     /// Returns a follower that has received regular heartbeats for the given time.
     private func follower(of leader: MemberID = 2, for milliseconds: UInt64 = 3000, settings: CoreSettings = CoreSettings())
@@ -22,94 +22,20 @@ struct LeaderTimeoutTests {
 
     private func timeToDeadline(_ harness: RaftHarness) -> UInt64 { (harness.core.wakeUp ?? 0) - harness.now }
 
-    @Test("A regular leader is suspected after four and a half heartbeats, followed by fast retries for an election timeout")
-    func regularLeaderIsSuspectedEarly() throws {
-        var harness = follower()
-        #expect((450..<480).contains(timeToDeadline(harness)))
-        let start = harness.now
-        #expect(harness.sleep().sent(to: 3) == [.preVote(last: at(1, in: 1))])
-        #expect(harness.core.role == .preCandidate && harness.core.leader == .none && harness.core.term == 1)
-        var attempts = 1
-        while harness.now < start + 1400 {
-            #expect(timeToDeadline(harness) <= 200)
-            harness.sleep()
-            attempts += 1
-        }
-        #expect(attempts >= 5)
-        harness.sleep()
-        #expect(timeToDeadline(harness) >= 1000, "no member has responded, so the normal timeout applies again")
+    @Test(arguments: [1000, 5000] as [UInt64])
+    func leaderIsNotSuspectedBeforeTheElectionTimeout(timeout: UInt64) {
+        let harness = follower(for: 60_000, settings: CoreSettings(electionMilliseconds: timeout))
+        #expect((timeout..<2 * timeout).contains(timeToDeadline(harness)))
     }
 
-    @Test("A regular leader's lease ends at the early timeout: pre-votes and votes are granted then and not before")
-    func leaseOfRegularLeaderEndsAtEarlyTimeout() {
+    @Test("A leader's lease ends at the election timeout: pre-votes and votes are granted then and not before")
+    func leaseOfLeaderEndsAtElectionTimeout() {
         var harness = follower()
         let request = Message.Body.preVote(last: at(1, in: 1))
-        #expect(harness.receive(3, 2, request, after: 449).send.map(\.body) == [.preVoteReply(granted: false)])
+        #expect(harness.receive(3, 2, request, after: 999).send.map(\.body) == [.preVoteReply(granted: false)])
         #expect(harness.receive(3, 2, .vote(last: at(1, in: 1), isTransfer: false)).persist == nil)
         #expect(harness.receive(3, 2, request, after: 1).send.map(\.body) == [.preVoteReply(granted: true)])
         #expect(harness.receive(3, 2, .vote(last: at(1, in: 1), isTransfer: false)).persist?.hardState?.vote == 3)
-    }
-
-    @Test("A gap of more than two and a half heartbeats disables the early timeout for twenty election timeouts")
-    func irregularGapDisablesEarlyTimeout() {
-        var harness = follower()
-        harness.receive(2, 1, .heartbeat(round: 1, commit: 0), after: 251)
-        #expect(timeToDeadline(harness) >= 1000)
-        receiveHeartbeats(2, for: 19_000, &harness)
-        #expect(timeToDeadline(harness) >= 1000)
-        #expect(
-            harness.receive(3, 2, .preVote(last: at(1, in: 1)), after: 900).send.map(\.body) == [.preVoteReply(granted: false)])
-        receiveHeartbeats(2, for: 22_000, &harness)
-        #expect(timeToDeadline(harness) < 480)
-    }
-
-    @Test("A suspected leader that returns counts as irregular, and a new leader counts as regular after two election timeouts")
-    func earlyTimeoutResumesSoonerForNewLeaderThanForSuspectedOne() {
-        var harness = follower()
-        harness.sleep()
-        harness.receive(2, 1, .heartbeat(round: 1, commit: 0))
-        receiveHeartbeats(2, for: 10_000, &harness)
-        #expect(timeToDeadline(harness) >= 1000)
-
-        var other = follower()
-        other.sleep()
-        other.receive(3, 2, .heartbeat(round: 1, commit: 0))
-        receiveHeartbeats(3, for: 1900, &other)
-        #expect(timeToDeadline(other) >= 1000)
-        receiveHeartbeats(3, for: 200, &other)
-        #expect(timeToDeadline(other) < 480)
-    }
-
-    @Test(
-        "A follower that was paused does not suspect the leader early, because heartbeats may be unread",
-        arguments: [540, 900, 1500])
-    func pausedFollowerDoesNotSuspectLeaderEarly(milliseconds: UInt64) {
-        var harness = follower()
-        harness.step(.tick, after: milliseconds)
-        #expect(harness.core.role == .follower && harness.core.leader == 2)
-        #expect(timeToDeadline(harness) >= 100)
-        harness.receive(2, 1, .heartbeat(round: 1, commit: 0), after: 20)
-        #expect(timeToDeadline(harness) >= 1000)
-
-        var silent = follower()
-        silent.step(.tick, after: milliseconds)
-        silent.sleep()
-        #expect(silent.core.role == .preCandidate, "a full election timeout of silence starts a pre-vote")
-    }
-
-    @Test(
-        "The early timeout scales with the configured timings, and is disabled without PreVote or CheckQuorum",
-        arguments: [
-            (CoreSettings(heartbeatMilliseconds: 100, electionMilliseconds: 5000), 2250),
-            (CoreSettings(heartbeatMilliseconds: 20, electionMilliseconds: 200), 90),
-            (CoreSettings(heartbeatMilliseconds: 100, electionMilliseconds: 500), 450),
-            (CoreSettings(heartbeatMilliseconds: 300, electionMilliseconds: 1000), 1000),
-            (CoreSettings(preVote: false), 1000), (CoreSettings(checkQuorum: false), 1000),
-        ] as [(CoreSettings, UInt64)])
-    func earlyTimeoutFollowsSettings(settings: CoreSettings, early: UInt64) {
-        let harness = follower(for: 60_000, settings: settings)
-        #expect(timeToDeadline(harness) >= early)
-        if early < settings.electionMilliseconds { #expect(timeToDeadline(harness) < early + 30) }
     }
 
     @Test("Of two simultaneous pre-candidates, the one with the longer log, or else the higher ID, continues")
@@ -133,8 +59,8 @@ struct LeaderTimeoutTests {
         }
     }
 
-    @Test("After a silent leader failure, a new leader is elected within 600 ms in almost every trial")
-    func newLeaderIsElectedWithin600MillisecondsOfSilentFailure() {
+    @Test("After a silent leader failure, a new leader is elected within two election timeouts in almost every trial")
+    func newLeaderIsElectedWithinTwoTimeoutsOfSilentFailure() {
         var slow = 0
         for seed in 1...200 as ClosedRange<UInt64> {
             let cluster = SmallCluster(seed: seed, voters: seed % 2 == 0 ? 3 : 5)
@@ -142,13 +68,13 @@ struct LeaderTimeoutTests {
             guard let old = cluster.leader else { return #expect(Bool(false), "no leader") }
             cluster.run(milliseconds: seed % 100)
             cluster.crash(old)
-            cluster.run(milliseconds: 600)
+            cluster.run(milliseconds: 2100)
             if cluster.leader == nil { slow += 1 }
         }
         #expect(slow <= 6)
     }
 
-    @Test("A 300 ms pause of any member and a 60 ms delay on every link cause no election")
+    @Test("A 700 ms pause of any member and a 60 ms delay on every link cause no election")
     func shortPausesCauseNoElection() {
         for seed in 1...60 as ClosedRange<UInt64> {
             let cluster = SmallCluster(seed: seed, voters: 3)
@@ -157,7 +83,7 @@ struct LeaderTimeoutTests {
             let elections = cluster.leaders.count
             for pause in 0..<10 {
                 let member = cluster.members[pause % 3]
-                member.pausedUntil = cluster.now + 300
+                member.pausedUntil = cluster.now + 700
                 cluster.run(milliseconds: 1000 + UInt64(pause) * 37)
             }
             #expect(cluster.leaders.count == elections, "seed \(seed)")

@@ -126,7 +126,7 @@ struct LeaderTests {
         #expect(afterResponse.sent(to: 3).contains(.append(previous: .origin, entries: entries(from: 1, [1]), commit: 1)))
     }
 
-    @Test("The commit index is sent immediately to peers that have the entries, and never exceeds their match index")
+    @Test("The commit index is sent immediately to peers that were sent the entries; a heartbeat caps it at their match index")
     func commitIndexIsSentImmediatelyAndCappedAtMatch() {
         var harness = RaftHarness()
         harness.becomeLeader(with: [2, 3])
@@ -134,10 +134,17 @@ struct LeaderTests {
         harness.persist()
         let output = harness.receive(2, 1, .appendAccepted(matched: 3))
         #expect(output.sent(to: 2) == [.heartbeat(round: 0, commit: 3)])
-        #expect(output.sent(to: 3).isEmpty)
+        #expect(output.sent(to: 3) == [.heartbeat(round: 0, commit: 3)])
         let heartbeats = harness.sleep()
         #expect(heartbeats.sent(to: 2) == [.heartbeat(round: 1, commit: 3)])
         #expect(heartbeats.sent(to: 3) == [.heartbeat(round: 1, commit: 1)])
+    }
+
+    @Test func commitIndexThatOvertakesItsEntriesCountsWhenTheyArrive() {
+        var harness = RaftHarness(term: 1)
+        harness.receive(2, 1, .heartbeat(round: 0, commit: 2))
+        let output = harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1, 1]), commit: 0))
+        #expect(harness.core.commit == 2 && harness.core.committed == 0 && output.send.isEmpty)
     }
 
     @Test("A rejected pipelined append shrinks the window to one message, and acknowledgements grow it again")

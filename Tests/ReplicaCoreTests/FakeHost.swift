@@ -23,6 +23,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var monotonic: Int64 = 1_000_000_000
     var run: UInt64 = 1000
     var isBacklogged = false
+    private(set) var flushLimit: Index = 0
+    private(set) var flushStall: Unavailable?
     var pendingBytesAllowed = Int.max
     private(set) var logEvents: [ReplicaLogEvent] = []
     var endOfTick: [() -> Void] = []
@@ -82,9 +84,13 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func compact(upTo index: Index) {}
     func fetch(_ message: Message) {}
     func install(_ snapshot: SnapshotCopy) {}
+    func sampleLogDisk() -> DiskSample { DiskSample() }
 
     var storeBytes: (total: UInt64, inUse: UInt64) { (0, 0) }
     func apply(_ entries: [LogEntry]) { applied += entries }
+    func allowFlush(upTo index: Index) { flushLimit = index }
+    func setFlushStall(_ reason: Unavailable?) { flushStall = reason }
+    func sampleStateDisk() -> DiskSample { DiskSample() }
     func read(_ request: V2Read) -> any Cancellable {
         let handle = Handle()
         v2Reads.append((request, handle))
@@ -134,7 +140,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func passToArchiver(_ report: StateReport, from member: MemberID) {}
     func suspendArchiving(_ isSuspended: Bool) {}
     func recordDivergence() {}
-    func ensureBallastFile() {}
+    func refresh(createsBallast: Bool) {}
 
     var connections: [MemberID: Int64] { [:] }
     func isConnected(_ member: MemberID) -> Bool { false }

@@ -102,7 +102,7 @@ struct SimulationTests {
 @Suite("Simulated clusters: liveness and failover time")
 struct SimulatedProgressTests {
     @Test(
-        "After a silent leader failure with healthy followers, the median failover takes less than half a second",
+        "After a silent leader failure with healthy followers, the median failover takes less than one and a half election timeouts",
         .enabled(if: Soak.isEnabled, "runs in tools/soak"))
     func silentLeaderFailureFailsOverQuickly() {
         var failoverTimes: [UInt64] = []
@@ -115,7 +115,18 @@ struct SimulatedProgressTests {
         }
         #expect(failoverTimes.count >= 10)
         // This is virtual time, so a slow test host cannot make it fail.
-        #expect(failoverTimes.sorted()[failoverTimes.count / 2] < 500_000)
+        #expect(failoverTimes.sorted()[failoverTimes.count / 2] < 1_500_000)
+    }
+
+    @Test(arguments: [3, 5])
+    func healthyMajorityCompletesEveryOperationDuringLastingFaults(members: Int) {
+        var settings = SimulationSettings()
+        settings.members = members
+        settings.safetyPhase = 3_000_000
+        settings.lastingFaults = LastingFault.allCases
+        let outcome = World.run(seed: 1, settings: settings)
+        #expect(outcome.violation == nil, "\(outcome.violation?.description ?? "")")
+        #expect(outcome.counts["lasting faults"] == LastingFault.allCases.count)
     }
 
     @Test("Values of 1 MB on links of 1 MB/s cause no further elections, and clients make progress")

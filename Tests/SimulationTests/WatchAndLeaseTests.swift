@@ -34,6 +34,9 @@ struct WatchAndLeaseTests {
     func plantedBugIsFound(bug: PlantedBug) {
         let property =
             switch bug {
+            case .unnoticedHang: "liveness with a sick minority"
+            case .ttlFromReceiver: "no key expires early"
+            case .flushAheadOfLog: "flushed <= durable"
             case .lostEvents: "no watch gap"
             case .repeatedHistory: "no watch duplicate"
             case .reversedHistory: "watch order"

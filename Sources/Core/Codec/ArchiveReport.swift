@@ -19,7 +19,7 @@ package struct ArchiveReport: Equatable, Sendable {
     /// A hash of the flags that name the destination.
     package let destination: UInt64
     /// Whether the sender is able to archive the next segment.
-    package let isAvailable: Bool
+    package var isAvailable: Bool
     /// Oldest first.
     package var receipts: [Receipt]
 

@@ -1,3 +1,5 @@
+import Raft
+
 /// Encodes a step of the cluster's time of day as an entry payload, version 1. See "Time" in docs/architecture/api.md.
 ///
 /// `path` has the step, and `value` the TTL clock minus the new time of day, both as decimal nanoseconds.
@@ -17,7 +19,7 @@ package enum ClockCodec {
     }
 }
 
-/// The clocks of one member at one instant, as sent to its peers. All values are nanoseconds.
+/// The clocks of one member at one instant, as sent to its peers. All times are nanoseconds.
 package struct ClockReading: Equatable, Sendable {
     /// The origin of the sender's TTL clock. The raw values are transmitted.
     package enum Source: UInt8, Sendable {
@@ -28,24 +30,31 @@ package struct ClockReading: Equatable, Sendable {
     }
 
     package let source: Source
+    /// The term of the leader whose TTL clock this is or follows; 0 for an estimate.
+    package let term: Term
     package let systemTime: Int64
     package let ttlTime: Int64
     /// The cluster's time of day.
     package let time: Int64
 
-    package init(_ source: Source, systemTime: Int64, ttlTime: Int64, time: Int64) {
+    package init(_ source: Source, term: Term, systemTime: Int64, ttlTime: Int64, time: Int64) {
+        self.term = term
         (self.source, self.systemTime, self.ttlTime, self.time) = (source, systemTime, ttlTime, time)
     }
 
     package init?(from reader: inout ByteReader) {
-        guard let source = reader.readByte().flatMap(Source.init(rawValue:)), let system = reader.readWord(),
+        guard let source = reader.readByte().flatMap(Source.init(rawValue:)), let term = reader.readVarint(),
+            let system = reader.readWord(),
             let ttl = reader.readWord(), let time = reader.readWord()
         else { return nil }
-        self.init(source, systemTime: Int64(bitPattern: system), ttlTime: Int64(bitPattern: ttl), time: Int64(bitPattern: time))
+        self.init(
+            source, term: Term(term), systemTime: Int64(bitPattern: system), ttlTime: Int64(bitPattern: ttl),
+            time: Int64(bitPattern: time))
     }
 
     package func write(to writer: inout ByteWriter) {
         writer.write(source.rawValue)
+        writer.writeVarint(term.value)
         for value in [systemTime, ttlTime, time] { writer.write(UInt64(bitPattern: value)) }
     }
 }

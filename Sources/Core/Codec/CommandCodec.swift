@@ -5,7 +5,7 @@ import V2Store
 ///
 /// The operation, path and value have their own fields. `options` is empty if there is nothing else. Otherwise it is a flags byte
 /// followed by the flagged fields, in this order: TTL clock offset (word), expiration (word), previous value (string),
-/// previous index (varint).
+/// previous index (varint), TTL (word).
 package enum CommandCodec {
     package static let version: UInt8 = 1
 
@@ -17,7 +17,7 @@ package enum CommandCodec {
         static let previousValue: UInt8 = 16
         static let previousIndex: UInt8 = 32
         static let ttlClockOffset: UInt8 = 64
-        static let known: UInt8 = 127
+        static let ttl: UInt8 = 128
     }
 
     package static func encode(_ command: Command, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
@@ -35,7 +35,7 @@ package enum CommandCodec {
         command.value = payload.value
         guard !payload.options.isEmpty else { return command }
         var reader = ByteReader(payload.options)
-        guard let flags = reader.readByte(), flags & ~Flag.known == 0 else { return nil }
+        guard let flags = reader.readByte() else { return nil }
         command.isDirectory = flags & Flag.directory != 0
         command.isRecursive = flags & Flag.recursive != 0
         command.isRefresh = flags & Flag.refresh != 0
@@ -55,6 +55,10 @@ package enum CommandCodec {
             guard let index = reader.readVarint() else { return nil }
             command.previousIndex = index
         }
+        if flags & Flag.ttl != 0 {
+            guard let word = reader.readWord() else { return nil }
+            command.ttl = Int64(bitPattern: word)
+        }
         return reader.isAtEnd ? command : nil
     }
 
@@ -68,17 +72,20 @@ package enum CommandCodec {
         return Int64(bitPattern: reader.readWord() ?? 0)
     }
 
-    /// Returns the same command, with the same TTL, as if it had been proposed at `time`.
-    package static func shifted(_ payload: EntryPayload, to time: Int64, ttlClockOffset: Int64 = 0) -> EntryPayload {
-        var shifted = payload
-        shifted.time = time
-        guard var command = decode(payload) else { return shifted }
-        let old = Int128(payload.time) + Int128(command.ttlClockOffset)
-        let new = Int128(time) + Int128(ttlClockOffset)
-        command.expiration = command.expiration.map { Int64(clamping: Int128($0) + new - old) }
+    /// Whether the payload is a v2 command that needs `stamped` before it enters the log.
+    package static func hasTTL(_ payload: EntryPayload) -> Bool {
+        payload.kind == EntryKind.keys.rawValue && (payload.options.first ?? 0) & Flag.ttl != 0
+    }
+
+    /// Returns the payload with the leader's time of day. The TTL of a v2 command starts at that time.
+    package static func stamped(_ payload: EntryPayload, at time: Int64, ttlClockOffset: Int64 = 0) -> EntryPayload {
+        var stamped = payload
+        stamped.time = time
+        guard var command = decode(payload) else { return stamped }
+        command.startTTL(at: Int64(clamping: Int128(time) + Int128(ttlClockOffset)))
         command.ttlClockOffset = ttlClockOffset
-        shifted.options = options(of: command)
-        return shifted
+        stamped.options = options(of: command)
+        return stamped
     }
 
     private static func options(of command: Command) -> [UInt8] {
@@ -90,6 +97,7 @@ package enum CommandCodec {
         if command.previousValue != nil { flags |= Flag.previousValue }
         if command.previousIndex != 0 { flags |= Flag.previousIndex }
         if command.ttlClockOffset != 0 { flags |= Flag.ttlClockOffset }
+        if command.ttl != nil { flags |= Flag.ttl }
         guard flags != 0 else { return [] }
         var writer = ByteWriter()
         writer.write(flags)
@@ -97,6 +105,7 @@ package enum CommandCodec {
         if let expiration = command.expiration { writer.write(UInt64(bitPattern: expiration)) }
         if let value = command.previousValue { writer.write(value) }
         if command.previousIndex != 0 { writer.writeVarint(command.previousIndex) }
+        if let ttl = command.ttl { writer.write(UInt64(bitPattern: ttl)) }
         return writer.bytes
     }
 }

@@ -16,11 +16,12 @@ package enum PeerMessage: Equatable, Sendable {
     case leaseResponse(from: MemberID, to: MemberID, term: Term, number: UInt64, LeaseLookupResult)
     /// Recent digests of the sender's state.
     case stateReport(from: MemberID, to: MemberID, StateReport)
+    case health(from: MemberID, to: MemberID, HealthReport)
 
     package var to: MemberID {
         switch self {
         case .raft(let message, _): message.to
-        case .stateReport(_, let to, _): to
+        case .stateReport(_, let to, _), .health(_, let to, _): to
         case .forward(_, let to, _, _, _), .forwarded(_, let to, _, _), .denied(_, let to, _, _),
             .leaseRequest(_, let to, _, _, _, _), .leaseResponse(_, let to, _, _, _):
             to
@@ -30,7 +31,7 @@ package enum PeerMessage: Equatable, Sendable {
     package var from: MemberID {
         switch self {
         case .raft(let message, _): message.from
-        case .stateReport(let from, _, _): from
+        case .stateReport(let from, _, _), .health(let from, _, _): from
         case .forward(let from, _, _, _, _), .forwarded(let from, _, _, _), .denied(let from, _, _, _),
             .leaseRequest(let from, _, _, _, _, _), .leaseResponse(let from, _, _, _, _):
             from

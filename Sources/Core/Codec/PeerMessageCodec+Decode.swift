@@ -20,6 +20,7 @@ extension PeerMessageCodec {
         else { return nil }
         switch kind {
         case .stateReport: return StateReportCodec.decode(from: &reader).map { .stateReport(from: from, to: to, $0) }
+        case .health: return HealthReport(from: &reader).map { .health(from: from, to: to, $0) }
         case .forward:
             guard let number = reader.readVarint(), let payloads = readPayloads(from: &reader) else { return nil }
             return .forward(from: from, to: to, term: term, number: number, payloads: payloads)
@@ -76,7 +77,7 @@ extension PeerMessageCodec {
             guard hasIndex else { return .readIndexReply(context: context, index: nil) }
             return reader.readVarint().map { .readIndexReply(context: context, index: Index($0)) }
         case .timeoutNow: return .timeoutNow
-        case .stateReport: return nil
+        case .stateReport, .health: return nil
         case .snapshotInstalled: return readPosition(from: &reader).map { .snapshotInstalled($0) }
         case .append, .forward, .forwarded, .denied, .leaseRequest, .leaseResponse: return nil
         }

@@ -32,6 +32,7 @@ package enum PeerMessageCodec {
         case leaseRequest = 36
         case leaseResponse = 37
         case stateReport = 38
+        case health = 39
     }
 
     /// The raw values are sent; never renumber.
@@ -51,7 +52,7 @@ package enum PeerMessageCodec {
         switch message {
         case .raft(_, let payloads): payloads.reduce(maxMessageOverhead) { $0 + $1.size + maxEntryOverhead }
         case .forward(_, _, _, _, let payloads): payloads.reduce(maxMessageOverhead) { $0 + $1.size + maxEntryOverhead }
-        case .forwarded, .denied, .leaseRequest, .leaseResponse: maxMessageOverhead
+        case .forwarded, .denied, .leaseRequest, .leaseResponse, .health: maxMessageOverhead
         case .stateReport(_, _, let report): maxMessageOverhead + StateReportCodec.size(of: report)
         }
     }
@@ -66,7 +67,7 @@ package enum PeerMessageCodec {
             return payloads.isEmpty
         case .stateReport(_, _, let report): return report.digests.count <= StateReport.maxDigests
         case .forward(_, _, _, _, let payloads): return payloads.count <= maxEntries
-        case .forwarded, .denied, .leaseRequest, .leaseResponse: return true
+        case .forwarded, .denied, .leaseRequest, .leaseResponse, .health: return true
         }
     }
 
@@ -80,6 +81,10 @@ package enum PeerMessageCodec {
             // Every message has a term; a report does not depend on one.
             writer.writeVarint(0)
             StateReportCodec.encode(report, into: &writer)
+        case .health(let from, let to, let report):
+            begin(.health, from: from, to: to, into: &writer)
+            writer.writeVarint(0)
+            report.write(to: &writer)
         case .forward(let from, let to, let term, let number, let payloads):
             begin(.forward, from: from, to: to, into: &writer)
             writer.writeVarint(term.value)

@@ -5,7 +5,7 @@ package struct CoreOutput: Sendable {
     package var persist: PersistBatch?
     /// Messages that may be sent immediately.
     package var send: [Message] = []
-    /// Entries up to this index are committed and locally durable, and can be applied. Set only when the index has advanced.
+    /// Entries up to this index are committed and locally durable. Set only when the index has advanced.
     package var committed: Index?
     /// Reads that may be served once their read index is applied.
     package var readsReleased: [(context: UInt64, index: Index)] = []

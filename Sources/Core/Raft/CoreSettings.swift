@@ -35,16 +35,6 @@ package struct CoreSettings: Hashable, Sendable {
         self.checkQuorum = checkQuorum
     }
 
-    /// Half an election timeout, but at least five heartbeat intervals.
-    private var baseSilenceMilliseconds: UInt64 { max(electionMilliseconds / 2, 5 * heartbeatMilliseconds) }
-    /// The longest gap between two messages from the leader that still counts as regular: two heartbeat intervals plus some
-    /// delay.
-    var maxRegularGapMilliseconds: UInt64 { baseSilenceMilliseconds / 2 }
-    /// The silence after which a previously regular leader is suspected. It may miss four heartbeats, for example during a short
-    /// process pause.
-    var earlyTimeoutMilliseconds: UInt64 {
-        preVote && checkQuorum ? min(electionMilliseconds, baseSilenceMilliseconds * 9 / 10) : electionMilliseconds
-    }
 }
 
 /// Fixed limits and timing constants.
@@ -59,10 +49,6 @@ enum Limits {
     /// The longest random delay before a follower starts a pre-vote after seeing the leader's process die. It is long enough that
     /// two followers rarely start together, and short compared with disk and network latency.
     static let maxJitterMilliseconds: UInt64 = 30
-    /// The number of election timeouts for which a new leader's heartbeats must be regular before the early timeout applies.
-    static let probationTimeouts: UInt64 = 2
-    /// The number of election timeouts for which the early timeout stays disabled after an irregularity.
-    static let conservativeTimeouts: UInt64 = 20
     /// The minimum number of heartbeat intervals that a candidate waits for votes during fast retry. A vote takes a round trip
     /// and an fsync.
     static let voteWaitHeartbeats: UInt64 = 3

@@ -29,7 +29,7 @@ package struct Message: Hashable, Sendable {
         /// last position at or below `previous` whose term is at most that of `previous`.
         case appendRejected(previous: Index, hint: LogPosition)
         /// `round` numbers the leader's heartbeats. A reply proves that its sender still followed the leader in that round
-        /// (thesis §6.4). `commit` never exceeds the receiver's match index.
+        /// (thesis §6.4). Round 0 only announces `commit`; in other rounds that never exceeds the receiver's match index.
         case heartbeat(round: UInt64, commit: Index)
         case heartbeatReply(round: UInt64)
         /// Requests a read index from the leader. `context` is the sender's identifier for the request.

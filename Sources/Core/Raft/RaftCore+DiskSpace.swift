@@ -7,7 +7,7 @@ package enum DiskSpace: Hashable, Sendable {
     case full
 }
 
-/// Behavior with a full disk. The member still receives messages, follows the leader and serves what it has, but acknowledges
+/// Behavior with a full or hanging disk. The member still receives messages and follows the leader, but acknowledges
 /// nothing new. It does not grant or request votes and accepts no entries. As the leader it rejects proposals and tries to
 /// transfer leadership.
 ///

@@ -13,10 +13,13 @@ extension RaftCore {
             && configurations.contains { $0.configuration.voters.contains(id) }
     }
 
+    /// Whether the leader's lease is still running. No other candidate is supported during that time (thesis §4.2.3).
+    var hasActiveLeader: Bool { role == .leader || (leader != .none && now < lastContact + settings.electionMilliseconds) }
+
     package var isSingleVoter: Bool { configuration.voters.count == 1 && configuration.voters[0] == id }
 
     /// Returns a random timeout of one to two election timeouts, so that split votes are rare and short (thesis §3.4). During
-    /// fast retry (the leader is suspected or known to be down, or this member has just started) it is one to two heartbeat
+    /// fast retry (the leader is known to be down, or this member has just started) it is one to two heartbeat
     /// intervals, because there is no need to wait for further silence.
     mutating func randomizedElectionTimeout() -> UInt64 {
         let base = now < fastRetryUntil && role != .candidate ? settings.heartbeatMilliseconds : settings.electionMilliseconds

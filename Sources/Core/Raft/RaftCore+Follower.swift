@@ -87,6 +87,7 @@ extension RaftCore {
         if role != .leader {
             leader = .none
             leaderMatch = commit
+            announcedCommit = 0
         }
     }
 
@@ -95,7 +96,9 @@ extension RaftCore {
     mutating func acceptLeader(_ member: MemberID, into output: inout CoreOutput) -> Bool {
         guard role != .leader, leader == .none || leader == member else { return false }
         becomeFollower(in: term, of: member, into: &output)
-        recordLeaderContact()
+        lastContact = now
+        fastRetryUntil = 0
+        electionDeadline = now + randomizedElectionTimeout()
         return true
     }
 
@@ -132,7 +135,7 @@ extension RaftCore {
 
     private mutating func acceptAppend(upTo end: Index, leaderCommit: Index, into output: inout CoreOutput) {
         leaderMatch = max(leaderMatch, end)
-        advanceCommit(to: min(leaderCommit, leaderMatch))
+        followCommit(leaderCommit)
         sendWhenDurable(.appendAccepted(matched: end), to: leader, isDurable: end <= durable, into: &output)
     }
 
@@ -159,7 +162,7 @@ extension RaftCore {
     }
 
     private mutating func handleHeartbeat(round: UInt64, commit leaderCommit: Index, into output: inout CoreOutput) {
-        advanceCommit(to: min(leaderCommit, leaderMatch))
+        followCommit(leaderCommit)
         guard round != 0 else { return }
         send(.heartbeatReply(round: round), to: leader, into: &output)
         // The leader's match index is beyond what this member has verified since it started, so make the leader probe again.
@@ -170,6 +173,11 @@ extension RaftCore {
             send(.appendRejected(previous: leaderCommit, hint: hint), to: leader, into: &output)
         }
         retryForwardedReads(into: &output)
+    }
+
+    private mutating func followCommit(_ leaderCommit: Index) {
+        announcedCommit = max(announcedCommit, leaderCommit)
+        advanceCommit(to: min(announcedCommit, leaderMatch))
     }
 
     mutating func advanceCommit(to index: Index) {

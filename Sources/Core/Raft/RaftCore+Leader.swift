@@ -138,11 +138,11 @@ extension RaftCore {
         return matches[matches.count - configuration.quorum]
     }
 
-    /// Ends a leader's step: sends the new commit index to peers that have the entries (round 0 needs no reply) and starts
-    /// pending reads.
+    /// Ends a leader's step: sends the new commit index to the peers that were sent the entries, which need not wait for their
+    /// own disks to apply them (round 0 needs no reply), and starts pending reads.
     mutating func finishLeaderStep(into output: inout CoreOutput) {
         for slot in peers.indices {
-            let peerCommit = min(peers[slot].match, commit)
+            let peerCommit = min(peers[slot].state == .replicate ? peers[slot].next.previous : peers[slot].match, commit)
             guard peerCommit > peers[slot].sentCommit else { continue }
             peers[slot].sentCommit = peerCommit
             send(.heartbeat(round: 0, commit: peerCommit), to: peers[slot].id, into: &output)

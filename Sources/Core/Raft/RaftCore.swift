@@ -3,7 +3,7 @@ import DequeModule
 /// The Raft protocol for one member, as a deterministic state machine like `RawNode` in etcd-io/raft. It turns inputs into
 /// outputs and uses no clock, disk, socket, thread or external randomness. It works on log positions and never holds a payload.
 ///
-/// Each concern has its own file: `RaftCore+Election`, `+LeaderTimeout`, `+Follower`, `+Leader`, `+Replication`, `+Durability`,
+/// Each concern has its own file: `RaftCore+Election`, `+Follower`, `+Leader`, `+Replication`, `+Durability`,
 /// `+Membership`, `+ReadIndex`, `+Transfer`, `+DiskSpace`, `+Snapshot`, `+Invariants`.
 package struct RaftCore: Sendable {
     package enum Role: Hashable, Sendable { case follower, preCandidate, candidate, leader }
@@ -26,21 +26,15 @@ package struct RaftCore: Sendable {
 
     /// The highest index known to be committed in the cluster. The local disk may lag it (thesis §10.2.1). Invariant: commit <=
     /// last.
-    var commit: Index
+    package internal(set) var commit: Index
     var now: UInt64
     var generator: SplitMix64
 
     // Elections.
     var electionDeadline: UInt64 = 0
-    /// The time and term of the last message from a leader.
+    /// The time of the last message from a leader.
     var lastContact: UInt64 = 0
-    var contactTerm: Term = 0
-    /// The silence tolerated after `lastContact`. Before `conservativeUntil` it is a full election timeout, however regular the
-    /// heartbeats are.
-    var leaderTimeout: UInt64
-    var conservativeUntil: UInt64 = 0
-    /// Until this time, campaigns are retried quickly: the leader is suspected or known to be down, or this member has just
-    /// started.
+    /// Until this time, campaigns are retried quickly: the leader is known to be down, or this member has just started.
     var fastRetryUntil: UInt64 = 0
     var votesGranted: [MemberID] = []
     var votesRejected: [MemberID] = []
@@ -62,6 +56,8 @@ package struct RaftCore: Sendable {
     // Follower state.
     /// The log is verified to match the current leader's up to this index. Invariant: leaderMatch >= commit.
     var leaderMatch: Index
+    /// The highest commit index that the current leader has announced. An announcement can overtake its entries.
+    var announcedCommit: Index = 0
     /// The snapshot that is replacing the state and the log. Appends are ignored in the meantime.
     var installing: (position: LogPosition, configuration: Configuration)?
 
@@ -103,7 +99,6 @@ package struct RaftCore: Sendable {
     ) {
         self.id = id
         self.settings = settings
-        self.leaderTimeout = settings.electionMilliseconds
         self.log = log
         self.now = now
         self.generator = SplitMix64(seed: seed ^ (id.value &* 0x9E37_79B9_7F4A_7C15) ^ now)
@@ -195,7 +190,8 @@ package struct RaftCore: Sendable {
         if role == .leader {
             tickAsLeader(into: &output)
         } else if now >= electionDeadline {
-            handleElectionTimeout(into: &output)
+            forgetLeader(into: &output)
+            startPreVote(into: &output)
         }
         expireReads(into: &output)
     }

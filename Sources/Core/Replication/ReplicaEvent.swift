@@ -99,7 +99,7 @@ package struct ReplicaEffects: Sendable {
     /// Appends whose payloads are no longer cached, at most one per member. The caller reads at least one payload and up to
     /// `ReplicaSettings.maxMessageBytes` from the log (`LogReader.payloads`), and returns them with `fetched`.
     package var fetch: [Message] = []
-    /// Entries up to this index are committed and durable. The caller applies them.
+    /// Entries up to this index are committed and locally durable.
     package var committed: Index?
     /// Reads that may now be served from the current or any later state. `index` is the read index that they waited for.
     package var readsReleased: [(number: UInt64, index: Index)] = []

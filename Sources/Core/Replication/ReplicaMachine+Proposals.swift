@@ -31,7 +31,11 @@ extension ReplicaMachine {
     private mutating func append(_ payloads: [EntryPayload], isLocal: Bool, into effects: inout ReplicaEffects) -> Bool {
         guard cache.bytes < settings.maxCacheBytes + settings.maxUncommittedBytes else { return false }
         let changes = [ConfigurationChange?](repeating: nil, count: payloads.count)
-        let allowed = alarms.enforce(on: payloads)
+        var allowed = alarms.enforce(on: payloads)
+        // The clock that ends a TTL also starts it. That of the member which received the request may be behind.
+        for slot in allowed.indices where CommandCodec.hasTTL(allowed[slot]) {
+            allowed[slot] = CommandCodec.stamped(allowed[slot], at: clock.time, ttlClockOffset: clock.ttlClockOffset)
+        }
         guard let first = step(.proposed(changes), .proposals(allowed), into: &effects) else { return false }
         if isLocal { forwards.recordAppended(payloads, at: first, term: core.term) }
         return true
@@ -114,7 +118,7 @@ extension ReplicaMachine {
             let finding = comparison.receive(report, from: from, in: core.configuration, at: now)
             if let finding { effects.findings.append(finding) }
         // Handled by the runtime.
-        case .denied, .leaseRequest, .leaseResponse: break
+        case .denied, .leaseRequest, .leaseResponse, .health: break
         }
     }
 

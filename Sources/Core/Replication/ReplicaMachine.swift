@@ -31,6 +31,8 @@ package struct ReplicaMachine: Sendable {
     let settings: ReplicaSettings
     /// The number of learners that this member allows while it leads.
     package var maxLearners = 1
+    /// The clocks at which the TTLs of new entries start, in nanoseconds. The caller sets them before each event.
+    package var clock: (time: Int64, ttlClockOffset: Int64) = (0, 0)
     var now: UInt64 = 0
     var cache: EntryCache
     var inflights: Inflights
@@ -137,7 +139,7 @@ package struct ReplicaMachine: Sendable {
         for number in reads.drainFailed() { step(.readRequested(context: number), into: &effects) }
         proposePending(into: &effects)
         reads.release(applied: applied.index, into: &effects.readsReleased)
-        leadershipChecks.settle(committed: core.committed, isLeading: core.role == .leader, into: &effects)
+        leadershipChecks.settle(committed: core.commit, isLeading: core.role == .leader, into: &effects)
         let pinned = policy.pinnedFor
         let matched = pinned.isEmpty ? [:] : core.matched(of: pinned)
         if let target = policy.nextCompaction(committed: core.committed, at: now, matched: matched) {

@@ -2,7 +2,7 @@
 package struct ReplicaSettings: Sendable {
     /// The size of the cache of recent payloads.
     package var maxCacheBytes = 32 << 20
-    /// The size of the leader's uncommitted payloads at which it stops appending proposals.
+    /// The leader stops appending when its payloads that are not both committed and durable exceed the cache by this size.
     package var maxUncommittedBytes = 64 << 20
     /// The payload size of one message to a peer. A single payload may exceed it.
     package var maxMessageBytes = 1 << 20

@@ -23,7 +23,9 @@ package struct Command: Equatable, Sendable {
     package var isRecursive = false
     /// Keeps the value, renews the TTL and notifies no watcher. Never set for `create` and `createInOrder`.
     package var isRefresh = false
-    /// A time on the TTL clock in nanoseconds, computed by the member that received the request.
+    /// In nanoseconds. Only a proposal has it: the leader replaces it with `expiration` before the command enters the log.
+    package var ttl: Int64?
+    /// A time on the TTL clock in nanoseconds.
     package var expiration: Int64?
     /// The TTL clock minus the time of the entry. It is 0 unless the time of day has ever been stepped.
     package var ttlClockOffset: Int64 = 0
@@ -35,5 +37,11 @@ package struct Command: Equatable, Sendable {
     package init(_ operation: Operation, _ path: TreePath) {
         self.operation = operation
         self.path = path
+    }
+
+    /// Turns `ttl` into `expiration`. As in etcd, a TTL whose end would overflow makes the node permanent.
+    package mutating func startTTL(at ttlTime: Int64) {
+        guard let end = ttl.take()?.addingReportingOverflow(ttlTime) else { return }
+        expiration = end.overflow ? nil : end.partialValue
     }
 }

@@ -32,8 +32,6 @@ package struct ClientAPIConfiguration: Sendable {
     /// The source of the scrub's metrics.
     package var scrubber: Scrubber?
     package var loopTurns = LoopTurns()
-    /// Whether the files that a healing has replaced still exist.
-    package var hasCorruptFiles: @Sendable () -> Bool = { false }
 
     package init() {}
 }

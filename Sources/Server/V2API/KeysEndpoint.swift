@@ -54,7 +54,7 @@ package final class KeysEndpoint {
         do throws(V2Error) {
             guard path.isWithinLimits else { throw .pathTooLong }
             parameters = try Self.parameters(of: request, query: query)
-            operation = try KeysQuery.operation(request.verb, path, parameters) { replica.status.ttlNow }
+            operation = try KeysQuery.operation(request.verb, path, parameters)
         } catch {
             return reject(error, on: exchange)
         }
@@ -321,6 +321,7 @@ private struct LargeValueCache {
 
 extension HTTPExchange {
     package func respond(_ error: V2Error, body: ByteBuffer, _ clusterID: [UInt8]) {
+        if error.code == 300, error == V2Error(.servedByOthers) { abortIfReused() }
         respond(error.status, .json, body: body) { fields in
             fields.writeBytes(clusterID)
             fields.writeStaticString("X-Etcd-Index: ")

@@ -20,10 +20,8 @@ enum KeysOperation: Equatable {
 
 /// Validates the parameters in etcd's order and selects the operation.
 enum KeysQuery {
-    /// - Parameter now: Returns the TTL clock in nanoseconds. Called only if there is
-    ///   a TTL.
     static func operation(
-        _ verb: HTTPVerb, _ path: TreePath, _ parameters: KeysParameters, now: () -> Int64
+        _ verb: HTTPVerb, _ path: TreePath, _ parameters: KeysParameters
     ) throws(V2Error) -> KeysOperation {
         let previousIndex = try index(parameters[.previousIndex], "invalid value for \"prevIndex\"")
         let waitIndex = try index(parameters[.waitIndex], "invalid value for \"waitIndex\"")
@@ -58,13 +56,13 @@ enum KeysQuery {
             return .change(command, onlyAction: false)
         case .post:
             var command = Command(.createInOrder, path)
-            command.fill(parameters[.value], isDirectory: dir, expiration: expiration(ttl, now))
+            command.fill(parameters[.value], isDirectory: dir, ttl: nanoseconds(ttl))
             return .change(command, onlyAction: onlyAction)
         case .put:
             var command = Command(.set, path)
             command.operation = putOperation(mustExist, parameters[.previousValue] != nil || (previousIndex ?? 0) != 0)
             let mayCreate = command.operation == .set || command.operation == .create
-            command.fill(parameters[.value], isDirectory: mayCreate && dir, expiration: expiration(ttl, now))
+            command.fill(parameters[.value], isDirectory: mayCreate && dir, ttl: nanoseconds(ttl))
             if command.operation == .compareAndSwap {
                 command.previousValue = parameters[.previousValue]
                 command.previousIndex = previousIndex ?? 0
@@ -90,11 +88,8 @@ enum KeysQuery {
     }
 
     /// Returns nil, meaning no expiry, if the time overflows: as in etcd, an excessive TTL makes the key permanent.
-    private static func expiration(_ ttl: UInt64?, _ now: () -> Int64) -> Int64? {
-        guard let ttl, let seconds = Int64(exactly: ttl) else { return nil }
-        let (nanoseconds, isTooLong) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-        let (time, isTooLate) = now().addingReportingOverflow(nanoseconds)
-        return isTooLong || isTooLate ? nil : time
+    private static func nanoseconds(_ ttl: UInt64?) -> Int64? {
+        ttl.flatMap { Int64(exactly: Int128($0) * 1_000_000_000) }
     }
 
     private static func ttl(_ text: [UInt8]?) throws(V2Error) -> UInt64? {
@@ -137,9 +132,9 @@ extension Command {
     fileprivate var isConditional: Bool { previousValue != nil || previousIndex != 0 }
 
     /// A directory has no value, even if one was sent.
-    fileprivate mutating func fill(_ value: [UInt8]?, isDirectory: Bool, expiration: Int64?) {
+    fileprivate mutating func fill(_ value: [UInt8]?, isDirectory: Bool, ttl: Int64?) {
         self.isDirectory = isDirectory
-        self.expiration = expiration
+        self.ttl = ttl
         if !isDirectory { self.value = value ?? [] }
     }
 }

@@ -63,7 +63,8 @@ package struct V2Error: Error, Equatable {
                 "etcdserver: another program has locked the files of this member; writes are rejected until the lock is released"
             case .filesRemoved:
                 "etcdserver: the files of this member were removed; writes are rejected because they would be lost"
-            case .servedByOthers: "etcdserver: this member cannot write to its disk; use another member"
+            case .diskHangs, .lagging, .unheard: V3Error(reason).message
+            case .servedByOthers: "etcdserver: this member is out of service; use another member"
             case .corrupt: "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"
             case .overloaded: "etcdserver: too many requests"
             case .failed(let reason): "etcdserver: \(reason)"

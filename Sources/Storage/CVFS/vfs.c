@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "internal.h"
@@ -11,9 +12,22 @@ static vfs_shim vfs;
 static pthread_once_t registered = PTHREAD_ONCE_INIT;
 static int registration_result;
 static _Thread_local struct etclite_pacer pacer;
+static _Thread_local struct etclite_progress progress;
 
 #define FILE_OF(base) ((vfs_file *)(base))
 #define REAL(base) (FILE_OF(base)->real)
+
+static void report_progress(long long sync_nanoseconds) {
+    if (progress.report != NULL) progress.report(progress.context, sync_nanoseconds);
+}
+static int timed_sync(sqlite3_file *real, int flags) {
+    struct timespec start, end;
+    clock_gettime(CLOCK_MONOTONIC, &start);
+    int result = real->pMethods->xSync(real, flags);
+    clock_gettime(CLOCK_MONOTONIC, &end);
+    report_progress((end.tv_sec - start.tv_sec) * 1000000000LL + end.tv_nsec - start.tv_nsec);
+    return result;
+}
 
 /* Data still buffered when a WAL is closed belongs to an uncommitted transaction, and is discarded. */
 static int file_close(sqlite3_file *base) {
@@ -22,12 +36,13 @@ static int file_close(sqlite3_file *base) {
 }
 static int file_read(sqlite3_file *base, void *buffer, int amount, sqlite3_int64 offset) {
     vfs_file *file = FILE_OF(base);
+    report_progress(-1);
     if (file->is_wal) return etclite_wal_checksum_read(file, buffer, amount, offset);
     return file->is_main_database ? etclite_page_read(file, buffer, amount, offset) : file->real->pMethods->xRead(file->real, buffer, amount, offset);
 }
 static int file_sync(sqlite3_file *base, int flags) {
     int result = etclite_wal_flush(FILE_OF(base));
-    return result != SQLITE_OK ? result : REAL(base)->pMethods->xSync(REAL(base), flags);
+    return result != SQLITE_OK ? result : timed_sync(REAL(base), flags);
 }
 static int write_any(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
     if (file->is_wal) return etclite_wal_checksum_write(file, buffer, amount, offset);
@@ -38,6 +53,7 @@ static void will_overwrite(vfs_file *file, sqlite3_int64 start, sqlite3_int64 en
 }
 static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite3_int64 offset) {
     vfs_file *file = FILE_OF(base);
+    report_progress(-1);
     will_overwrite(file, offset, offset + amount);
     int result = write_any(file, buffer, amount, offset);
     if (result != SQLITE_OK || pacer.pause == NULL) return result;
@@ -49,7 +65,7 @@ static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite
     if (file->requests < ETCLITE_SLICE_REQUESTS) return SQLITE_OK;
     /* This sync guarantees nothing, so buffered data stays buffered. */
     file->requests = 0;
-    result = file->real->pMethods->xSync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
+    result = timed_sync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);
     if (result == SQLITE_OK) pacer.pause(pacer.context);
     return result;
 }
@@ -146,6 +162,8 @@ vfs_file *etclite_vfs_file(sqlite3 *db, int operation) {
 }
 
 struct etclite_pacer *etclite_thread_pacer(void) { return &pacer; }
+
+struct etclite_progress *etclite_thread_progress(void) { return &progress; }
 
 int etclite_vfs_observe_overwrites(sqlite3 *db, etclite_overwrite_observer observer, void *context) {
     vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);

@@ -321,6 +321,7 @@ package final class StateMachine {
     /// Freezes the active write buffer and returns it for flushing; nil if it is empty or the previous flush is still running.
     package func freeze() -> WriteBuffer? {
         guard hasChanges, var buffer = tree.table.freeze(state) else { return nil }
+        assert(flushed == frozenUpTo && frozenUpTo.index < applied.index, "write buffers follow each other without a gap")
         buffer.revisions = mvccStore.table.freeze()
         buffer.timeline = timeline
         frozenUpTo = applied
@@ -331,6 +332,7 @@ package final class StateMachine {
     ///
     /// - Parameter removedHash: The result of `StateWriter.write`.
     package func completeFlush(removedHash: StateHash = StateHash()) -> WriteBuffer? {
+        assert(isFlushing, "only a frozen write buffer is flushed")
         flushed = frozenUpTo
         var buffer = tree.table.dropFrozen(removedHash: removedHash)
         buffer?.revisions = mvccStore.table.dropFrozen()

@@ -3,7 +3,7 @@ import Glibc
 /// A named point at which a test can kill the process, as `kill -9` would (unoptimized builds only).
 ///
 /// `ETCLITE_FAILPOINT=log.append.before-commit:3` kills at the third hit. With `:3000ms`, every hit sleeps that long, to simulate
-/// a slow disk.
+/// long work. The thread does not count as hanging meanwhile.
 package enum Failpoint {
     @inline(__always)
     package static func hit(_ name: StaticString) {
@@ -43,7 +43,10 @@ package enum Failpoint {
             func hit(_ hitName: StaticString) {
                 guard hitName.description == name else { return }
                 if let sleepMilliseconds {
-                    usleep(sleepMilliseconds * 1000)
+                    for slept in stride(from: 0, to: sleepMilliseconds, by: 50) {
+                        usleep(min(50, sleepMilliseconds - slept) * 1000)
+                        DiskProgress.recordStep()
+                    }
                     return
                 }
                 guard counter.countDown() else { return }

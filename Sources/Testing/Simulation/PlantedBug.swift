@@ -25,6 +25,12 @@ package enum PlantedBug: CaseIterable, Sendable {
     case unrecordedFlushes
     /// The operator prunes the archive without regard to its retention.
     case eagerPruning
+    /// The threads do not show that they are blocked, and the members exchange no health reports.
+    case unnoticedHang
+    /// The member that receives a request starts its TTL.
+    case ttlFromReceiver
+    /// The flush thread does not wait for the log.
+    case flushAheadOfLog
 
     /// Returns the outcome that the apply thread reports instead of the true one.
     func distort(_ outcome: AppliedOutcome) -> AppliedOutcome {
@@ -53,7 +59,7 @@ package enum PlantedBug: CaseIterable, Sendable {
 }
 
 extension SimulationSettings {
-    /// The settings of a short run without faults in which the bug shows.
+    /// The settings of a short run in which the bug shows.
     package init(planting bug: PlantedBug) {
         self.init()
         plantedBug = bug
@@ -61,6 +67,16 @@ extension SimulationSettings {
         // A stall is reported only after 30 s.
         safetyPhase = bug == .stalledApply ? 40_000_000 : 10_000_000
         livenessPhase = 10_000_000
+        if bug == .unnoticedHang { lastingFaults = [.hungLog] }
+        if bug == .ttlFromReceiver {
+            faults = [.pause]
+            faultPause = 5_000_000...8_000_000
+            thinkTime = 500_000...2_000_000
+            safetyPhase = 60_000_000
+            livenessPhase = 40_000_000
+            ttlWriters = 3
+        }
+        if bug == .flushAheadOfLog { fsync = 200...300_000 }
         if bug == .eagerPruning {
             (members, safetyPhase, thinkTime) = (1, 30_000_000, 100_000...1_500_000)
             enableHistory(retention: 4_000_000, archiveInterval: 4_000_000)

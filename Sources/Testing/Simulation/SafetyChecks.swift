@@ -15,6 +15,7 @@ package final class SafetyChecks {
     var v2Events = V2WatchHistory()
     var history = HistorySafety()
     var leases = LeaseSafety()
+    var ttls = TTLSafety()
     package private(set) var violation: Violation? { didSet { isPassing = violation == nil } }
     package private(set) var isPassing = true
     package private(set) var digest = Digest()

@@ -24,7 +24,7 @@ struct SnapshotTransfer {
 
 /// An event in the simulation's queue.
 enum SimulationEvent {
-    case deliver(PeerMessage, from: MemberID)
+    case deliver(PeerMessage, from: MemberID, after: SimulatedLinks.TimeMessage?)
     /// A timer, a step of a thread, or other input for a process.
     case step(MemberProcess, MemberStep)
     case snapshotArrives(SnapshotTransfer)

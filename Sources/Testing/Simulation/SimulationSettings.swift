@@ -26,10 +26,11 @@ package struct SimulationSettings: Sendable {
     package var clients = 4
     package var thinkTime: ClosedRange<UInt64> = 1_000...2_000_000
     package var requestTimeout: UInt64 = 3_000_000
-    /// The numbers of clients that watch and that hold leases, in addition to `clients`.
+    /// The numbers of clients that watch, hold leases and write keys with a TTL, in addition to `clients`.
     package var v3Watchers = 2
     package var v2Watchers = 2
     package var leaseHolders = 2
+    package var ttlWriters = 1
     package var checkpointsLeases = false
     package var keys = 4
     package var maxValueBytes = 64
@@ -53,6 +54,8 @@ package struct SimulationSettings: Sendable {
     package var busy: ClosedRange<UInt64> = 30_000_000...240_000_000
     package var safetyPhase: UInt64 = 300_000_000
     package var livenessPhase: UInt64 = 120_000_000
+    /// The faults that are injected one by one after the cluster has recovered, and stay until all operations have completed.
+    package var lastingFaults: [LastingFault] = []
 
     package init() {}
 
@@ -132,6 +135,9 @@ package struct SimulationSettings: Sendable {
             let archiveRetention = Int64(safetyPhase / 8 * random.pick([0, 1, 1, 2])) * 1000
             history?.archiveRetention = archiveRetention
         }
+        ttlWriters = random.pick([0, 1, 2])
+        // Without these two, a sick member can disrupt the others.
+        if core.preVote, core.checkQuorum { lastingFaults = Array(random.shuffled(LastingFault.allCases).prefix(2)) }
     }
 
     /// Makes all members record their history and feed one archive.
@@ -186,4 +192,6 @@ package enum FaultKind: Int, CaseIterable, Sendable {
     case lostPageWrite
     /// Like `lostPageWrite`, and the new version has overwritten another page.
     case misdirectedPageWrite
+    /// No write to the log, to the state database or to either returns.
+    case hungDisk
 }

@@ -76,7 +76,8 @@ struct ClusterFullDiskTests {
             }
             #expect(try run(url(full), "get", "/v3", "--consistency", "s").succeeded)
         }
-        let client = full.client(timeoutSeconds: 15)
+        // A connection that asks again would be closed.
+        var client: HTTPClient { full.client(timeoutSeconds: 15) }
         let put = try client.request("POST", "/v3/kv/put", json: #"{"key":"YQ==","value":"YQ=="}"#)
         #expect(put.status == 503 && put.text.contains("there is no connection available"), "\(put.text)")
         let start = monotonicSeconds
@@ -84,7 +85,7 @@ struct ClusterFullDiskTests {
         #expect(read.status == 503 && monotonicSeconds - start < 4, "\(read.text) after \(monotonicSeconds - start) s")
         let quorum = try client.get("/full", "quorum=true").decodeBody()
         #expect(
-            quorum.errorCode == nil || quorum.cause == "etcdserver: this member cannot write to its disk; use another member",
+            quorum.errorCode == nil || quorum.cause == "etcdserver: this member is out of service; use another member",
             "\(quorum)")
         // A watch on the full member is closed and resumes on another one, instead of staying silent.
         let watch = try Child(

@@ -189,3 +189,38 @@ struct PatroniV3Tests {
         #expect(try eventually(within: 60) { try one.query("select pg_is_in_recovery()") == "f" }, "\(one.log.suffix(3000))")
     }
 }
+
+@Suite("Patroni, frozen leader", .blocking, .enabled(if: PatroniNode.isAvailable, "needs patroni, python3-etcd and postgresql"))
+struct PatroniFrozenLeaderTests {
+    @Test(arguments: ["etcd", "etcd3"])
+    func replicaThatUsesTheFrozenLeaderIsPromoted(api: String) throws {
+        let testDir = try TestDirectory()
+        let names = ["a", "b", "c"]
+        let disks = Dictionary(uniqueKeysWithValues: try names.map { ($0, try FreezableDisk(testDir("disk-" + $0))) })
+        let cluster = try LocalCluster(names, in: testDir, directories: disks.mapValues { $0.path + "/data" })
+        try cluster.start()
+        let etcd = "{hosts: \(cluster.ports.map { "127.0.0.1:\($0)" })}"
+        let primary = try PatroniNode("one", in: testDir, api: api, etcd: etcd)
+        let replica = try PatroniNode("two", in: testDir, api: api, etcd: etcd)
+        try primary.start()
+        try #require(try eventually(within: 90) { try primary.query("select pg_is_in_recovery()") == "f" }, "\(primary.log)")
+        try replica.start()
+        try #require(eventually(within: 90) { replica.log.contains("a secondary, and following a leader") }, "\(replica.log)")
+
+        let port = replica.log.matches(of: /Selected new etcd server \S+:(\d+)/).last.flatMap { UInt16($0.1) }
+        let used = try #require(cluster.members.first { $0.port == port }, "\(replica.log)")
+        try cluster.moveLeader(to: used)
+        let disk = try #require(disks[used.name])
+        try disk.whileFrozen {
+            primary.kill()
+            let isPromoted = try eventually(within: 120) { try replica.query("select pg_is_in_recovery()") == "f" }
+            #expect(isPromoted, "\(replica.log.suffix(3000))")
+            // It must also keep its lock once the member is out of service.
+            try used.awaitLog("does not answer")
+            func renewals() -> Int { replica.log.ranges(of: "the leader with the lock").count }
+            let before = renewals()
+            #expect(eventually(within: 60) { renewals() > before + 3 }, "\(replica.log.suffix(3000))")
+            #expect(!replica.log.contains("demoted self"), "\(replica.log.suffix(3000))")
+        }
+    }
+}

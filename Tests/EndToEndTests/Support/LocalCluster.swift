@@ -190,6 +190,15 @@ final class LocalCluster {
 
     func followers(of leader: Member) -> [Member] { running.filter { $0 !== leader } }
 
+    func moveLeader(to member: Member) throws {
+        let target = "\(UInt64(try member.id(), radix: 16) ?? 0)"
+        let hasMoved = try eventually(within: 30) {
+            _ = try V3JSONClient(port: try leader().port).call("maintenance/transfer-leadership", ["targetID": target])
+            return member.isLeader
+        }
+        guard hasMoved else { throw Failure("\(member.name) did not become the leader: \(member.log)") }
+    }
+
     // MARK: Membership changes
 
     /// Adds a member with `POST /v2/members`, or a learner through the v3 API. Returns the new member, which is not started yet.

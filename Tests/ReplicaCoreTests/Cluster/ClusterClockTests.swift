@@ -16,10 +16,19 @@ struct ClusterClockTests {
             let expected = host.systemTime + difference * second
             for time in [expected, expected - 5 * second, .min, -1, 0, .max] {
                 clock.handle(
-                    ClockReading(.leader, systemTime: time, ttlTime: time, time: time &- 7), from: leader, isLeader: false)
+                    ClockReading(.leader, term: Term(leader.value), systemTime: time, ttlTime: time, time: time &- 7),
+                    from: leader)
                 #expect(clock.ttlNow == expected && clock.now == expected - 7)
             }
         }
+    }
+
+    @Test func readingOfAnEarlierLeaderIsIgnored() {
+        let clock = ClusterClock(host, lastTime: 0, ttlClockOffset: 0)
+        let time = host.systemTime
+        clock.handle(ClockReading(.follower, term: 2, systemTime: time, ttlTime: time - second, time: time), from: voters[1])
+        clock.handle(ClockReading(.leader, term: 1, systemTime: time, ttlTime: time, time: time), from: voters[2])
+        #expect(clock.ttlNow == time - second)
     }
 
     @Test func onlyTheTTLClockStartsNoEarlierThanTheLastEntry() {
@@ -32,13 +41,14 @@ struct ClusterClockTests {
     @Test func timeOfDayFollowsTheMajorityAndTheTTLClockDoesNot() {
         let clock = ClusterClock(host, lastTime: 0, ttlClockOffset: 0)
         let (own, other) = (host.systemTime, host.systemTime - 3600 * second)
-        clock.correct(as: voters[0], voters: voters)
+        clock.lead(in: 1)
+        clock.correct(voters: voters)
         // Both readings took a minute to arrive.
         let reading = ClockReading(
-            .follower, systemTime: other - 60 * second, ttlTime: own - 60 * second, time: own - 60 * second)
+            .follower, term: 1, systemTime: other - 60 * second, ttlTime: own - 60 * second, time: own - 60 * second)
         for (peer, expected) in [(voters[1], own), (voters[2], other)] {
-            clock.handle(reading, from: peer, isLeader: true)
-            clock.correct(as: voters[0], voters: voters)
+            clock.handle(reading, from: peer)
+            clock.correct(voters: voters)
             #expect(clock.now == expected && clock.ttlNow == own)
         }
         #expect(clock.systemOffset == 3600 * second && clock.systemOffset(of: voters[1]) == 0)

@@ -28,23 +28,15 @@ struct LeaderTrackerTests {
     @Test("A stall begins with the first full file and ends when the last one recovers")
     func stallLastsFromFirstFullFileToLastRecovered() {
         let diskState = DiskState(isQuarantined: false)
-        let changes = [
-            diskState.update(.log, .diskFull, at: 0), diskState.update(.state, .diskFull, at: 0),
-            diskState.update(.log, nil, at: 0),
-        ]
-        #expect(changes == [true, false, false] && diskState.writeRejection() == .diskFull)
-        #expect(diskState.update(.state, nil, at: 0) && diskState.writeRejection() == nil)
+        diskState.update(.log, .diskFull)
+        diskState.update(.state, .diskFull)
+        diskState.update(.log, nil)
+        #expect(diskState.writeRejection() == .diskFull)
+        diskState.update(.state, nil)
+        #expect(diskState.writeRejection() == nil)
         diskState.enter(.stopping)
         diskState.enter(.transferringLeadership)
         #expect(diskState.isStopping && diskState.writeRejection() == .stopped)
-    }
-
-    @Test("A stalled follower ends its watches once the stall has lasted, and then every second")
-    func stalledFollowerEndsWatchesAfterDelayThenEverySecond() {
-        let diskState = DiskState(isQuarantined: false)
-        let quarter: Int64 = 250_000_000
-        let endedAt = (0..<20).filter { diskState.shouldEndWatches(isStalledFollower: $0 != 3, at: Int64($0) * quarter) }
-        #expect(endedAt == [12, 16])
     }
 
     @Test("A disk that alternates between full and writable is logged once, and other stall causes are distinguished")
@@ -53,19 +45,19 @@ struct LeaderTrackerTests {
         let second: Int64 = 1_000_000_000
         var logged: [DiskStateChange] = []
         for step in 0..<100 {
-            _ = diskState.update(.log, step % 2 == 0 ? .diskFull : nil, at: Int64(step) * second / 4)
+            diskState.update(.log, step % 2 == 0 ? .diskFull : nil)
             if let change = diskState.changeToLog(at: Int64(step) * second / 4) { logged.append(change) }
         }
-        #expect(logged == [.stalled(.diskFull)])
+        #expect(logged == [.fault(.diskFull)])
         #expect(
             diskState.changeToLog(at: 26 * second) == nil && diskState.changeToLog(at: 27 * second) == .recovered
                 && diskState.changeToLog(at: 30 * second) == nil)
-        _ = diskState.update(.state, .locked, at: 31 * second)
+        diskState.update(.state, .locked)
         #expect(
-            diskState.changeToLog(at: 31 * second) == .stalled(.locked) && diskState.writeRejection() == .filesLocked
-                && diskState.isStateDatabaseFull)
-        _ = diskState.update(.log, .removed, at: 32 * second)
+            diskState.changeToLog(at: 31 * second) == .fault(.filesLocked) && diskState.writeRejection() == .filesLocked
+                && diskState.stateStall != nil)
+        diskState.update(.log, .removed)
         #expect(
-            diskState.changeToLog(at: 32 * second) == .stalled(.removed) && diskState.writeRejection() == .filesRemoved)
+            diskState.changeToLog(at: 32 * second) == .fault(.filesRemoved) && diskState.writeRejection() == .filesRemoved)
     }
 }

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 import Testing
 import V2Store
@@ -37,6 +38,50 @@ struct CommitPipelineTests {
         #expect(host.logReads == [1...4] && host.applied.isEmpty)
         replica.receive([.entriesRead((1...3).map { LogEntry(index: Index($0), term: 1, payload: .empty) })])
         #expect(host.applied.map(\.index) == [1, 2, 3] && host.commitIndex == 4)
+    }
+
+    /// Returns a follower that has received these entries as committed, and has synced none.
+    private func follower(receiving payloads: [EntryPayload]) -> Replica {
+        let replica = host.makeReplica(voters: 3)
+        replica.start {}
+        let entries = payloads.indices.map { EntryHeader(position: LogPosition(index: Index(UInt64($0 + 1)), term: 2)) }
+        let body = Message.Body.append(previous: .origin, entries: entries, commit: Index(UInt64(entries.count)))
+        replica.peers.receive([.raft(Message(from: MemberID(2), to: MemberID(1), term: 2, body: body), payloads: payloads)])
+        return replica
+    }
+
+    @Test func committedEntriesAreAppliedAheadOfTheLogButNotFlushed() {
+        let replica = follower(receiving: [.empty, .empty])
+        #expect(host.applied.map(\.index) == [1, 2] && host.flushLimit == 0 && host.commitIndex == 0)
+        replica.receive([.writeStalled(.log, .diskFull)])
+        #expect(host.flushStall == .diskFull)
+        replica.receive([.writeStalled(.log, nil)])
+        completePersists(replica)
+        #expect(host.flushLimit == 2 && host.commitIndex == 2 && host.flushStall == nil)
+    }
+
+    @Test func membershipEntryWaitsForTheLocalLog() {
+        let replica = follower(receiving: [.empty, MembershipCodec.encode(.remove(MemberID(3)), time: 1, request: 0), .empty])
+        #expect(host.applied.map(\.index) == [1])
+        completePersists(replica)
+        #expect(host.applied.map(\.index) == [1, 2, 3])
+    }
+
+    @Test func responsesDoNotCarryATermOfWhichNothingIsApplied() {
+        let status = follower(receiving: []).statistics.status
+        #expect(status.term == 2 && status.origin.term == 0)
+    }
+
+    @Test func ttlStartsWhenTheLeaderAppendsTheCommand() throws {
+        let replica = host.makeReplica(voters: 1)
+        replica.start {}
+        var command = Command(.set, "/k")
+        command.ttl = 3
+        _ = replica.writes.propose(command, client: []) { _ in }
+        while !host.endOfTick.isEmpty { host.endOfTick.removeFirst()() }
+        host.monotonic += 1000
+        completePersists(replica)
+        #expect(CommandCodec.decode(try #require(host.applied.last).payload)?.expiration == host.systemTime + 3)
     }
 
     @Test("A replica is freed after it has stopped")

@@ -26,7 +26,7 @@ struct FlushWorkerTests {
         try #require(unlink(data.stateDatabase + "-shm") == 0)
         let thread = WorkerThread(name: "flush") { worker.run() }
         try await eventually(seconds: 60) { completed.value == 1 }
-        #expect(worker.isDiskFull)
+        #expect(worker.isStalled)
 
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }
         #expect(completed.value == 2)

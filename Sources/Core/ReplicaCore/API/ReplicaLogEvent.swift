@@ -67,6 +67,9 @@ package enum ReplicaLogEvent: Sendable {
     case fileLocked(file: String, holders: [String])
     /// The directory, or an open file in it, was removed or replaced.
     case filesRemoved(String)
-    /// Writes are no longer stalled.
-    case diskWritable
+    case diskHangs(WrittenFile)
+    case lagging
+    case unheard
+    /// This member does its job again.
+    case recovered
 }

@@ -80,6 +80,8 @@ package struct ReplicaCounters: Sendable {
     package var stateBytes: UInt64 = 0
     /// The size of each WAL while a long read transaction keeps it from restarting, otherwise 0.
     package var pinnedWALBytes = (log: 0, tree: 0)
+    /// Whether the files from before a healing are still kept.
+    package var hasCorruptFiles = false
     package var mvcc = MVCCMetrics()
 
     package init() {}

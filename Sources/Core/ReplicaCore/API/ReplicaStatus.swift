@@ -12,13 +12,15 @@ package struct ReplicaStatus: Sendable {
     /// The start time of this process, in nanoseconds since 1970 UTC.
     package var startTime: Int64 = 0
     package var term: UInt64 = 0
+    /// The term of the last applied entry. Responses carry it, and clients such as Patroni recognise a stale member by it.
+    package var appliedTerm: UInt64 = 0
     package var commitIndex: UInt64 = 0
     package var appliedIndex: UInt64 = 0
     /// The v2 index (`X-Etcd-Index`).
     package var keysIndex: UInt64 = 0
     package var isLeader = false
-    /// The storage problem that makes this member reject writes, if any; usually a full disk.
-    package var writeStall: Unavailable?
+    /// The reason why this member cannot do its job, if any, such as a full or hanging disk.
+    package var fault: Unavailable?
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     package var clusterVersion = ""
     package var format = FormatVersion.initial
@@ -50,7 +52,7 @@ package struct ResponseOrigin: Sendable {
 
 extension ReplicaStatus {
     package var origin: ResponseOrigin {
-        ResponseOrigin(clusterID: clusterID, memberID: memberID, term: term, commitIndex: commitIndex)
+        ResponseOrigin(clusterID: clusterID, memberID: memberID, term: appliedTerm, commitIndex: commitIndex)
     }
 }
 

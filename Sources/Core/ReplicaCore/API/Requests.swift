@@ -15,7 +15,13 @@ package enum Unavailable: Error, Equatable, Sendable {
     case filesLocked
     /// The member's files were removed while it was running.
     case filesRemoved
-    /// This member cannot write and another member is the leader. The request had no effect and can be retried on another member.
+    /// A write to this file has not returned for a long time.
+    case diskHangs(WrittenFile)
+    /// This member syncs or applies entries far later than the others.
+    case lagging
+    /// This member hears the leader, but the leader does not hear it.
+    case unheard
+    /// This member is out of service. The request had no effect and can be retried on another member.
     case servedByOthers
     /// The state of this member differs from that of other members.
     case corrupt

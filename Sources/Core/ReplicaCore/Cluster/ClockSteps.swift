@@ -26,10 +26,19 @@ final class ClockSteps: ReplicaComponent {
         if announcedTerm != raft.term { stepIfDue() }
     }
 
+    /// Sends a new leader's clocks ahead of its entries, so that any successor that has an entry also has the clock of its TTL.
+    /// An estimate is not final before the log is applied; until then, no member that serves clients is connected.
+    func handleElection() {
+        guard !clock.isEstimated else { return }
+        clock.lead(in: raft.term)
+        network.broadcastTime()
+    }
+
     /// A new leader first applies its opening entry, and with that all earlier steps.
     func stepIfDue() {
-        guard raft.isEstablishedLeader, timers.monotonic >= pendingUntil, !disk.isFull, !disk.isStopping else { return }
-        clock.correct(as: context.id, voters: raft.configuration.voters)
+        guard raft.isEstablishedLeader, timers.monotonic >= pendingUntil, !disk.isStalled, !disk.isStopping else { return }
+        clock.lead(in: raft.term)
+        clock.correct(voters: raft.configuration.voters)
         let step = Int64(clamping: Int128(appliedOffset) - Int128(clock.ttlClockOffset))
         guard step != 0 || announcedTerm != raft.term else { return }
         announcedTerm = raft.term

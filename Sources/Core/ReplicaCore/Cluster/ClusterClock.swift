@@ -6,15 +6,18 @@ import Raft
 ///
 /// The TTL clock advances with the boot time, which also counts while the host is suspended, so setting the date ends no TTL. The
 /// time of day is the TTL clock minus an offset, which the leader changes when the members' system clocks are set.
+///
+/// Invariant: apart from drift, the TTL clock is not ahead of that of the latest leader that this member has heard of. A reading
+/// that arrives late can therefore lengthen a TTL under the next leader, but not shorten it.
 final class ClusterClock {
     private let timers: any ReplicaTimers
     /// The TTL clock minus the boot time.
     private var ttlBase: Int64 = 0
     /// The TTL clock minus the time of day.
     private(set) var ttlClockOffset: Int64 = 0
-    /// The member whose clocks these are or follow; nil while they are estimated from the system time.
-    private var source: MemberID?
-    /// `ttlBase` according to each recent reading of `source`.
+    /// The term of the leader whose clocks these are or follow; nil while they are estimated from the system time.
+    private var term: Term?
+    /// `ttlBase` according to each recent reading of that term.
     private var samples: Deque<Int64> = []
     /// Each peer's system time minus this host's boot time.
     private var peerBases: [MemberID: Int64] = [:]
@@ -35,7 +38,7 @@ final class ClusterClock {
     var ttlNow: Int64 { ttlBase + timers.bootTime }
     /// Since 1970 UTC.
     var now: Int64 { ttlNow - ttlClockOffset }
-    var isEstimated: Bool { source == nil }
+    var isEstimated: Bool { term == nil }
 
     /// Continues after a downtime, whose length only the system clocks tell. The TTL clock does not go back behind the last entry.
     func estimate(lastTime: Int64, ttlClockOffset offset: Int64, voters: [MemberID]) {
@@ -49,31 +52,38 @@ final class ClusterClock {
         ttlClockOffset = ttlTime - (continued - time > Self.maxError ? time : continued)
     }
 
+    /// Makes these the clocks that the others follow, unless a later leader is known.
+    func lead(in term: Term) { self.term = max(term, self.term ?? 0) }
+
     /// On the leader, steps the time of day if it differs from the system clocks.
-    func correct(as leader: MemberID, voters: [MemberID]) {
-        source = leader
+    func correct(voters: [MemberID]) {
         let current = ttlBase - ttlClockOffset
         let agreed = agreedBase(of: voters, nearest: current)
         if abs(agreed - current) > Self.maxError { ttlClockOffset = ttlBase - agreed }
     }
 
-    func reading(isLeader: Bool) -> ClockReading {
+    /// - Parameter leaderTerm: The term in which this member leads, if it does.
+    func reading(leaderTerm: Term?) -> ClockReading {
         let (base, bootTime) = (systemBase, timers.bootTime)
         return ClockReading(
-            isEstimated ? .estimate : isLeader ? .leader : .follower, systemTime: base + bootTime, ttlTime: ttlBase + bootTime,
+            isEstimated ? .estimate : leaderTerm == term ? .leader : .follower, term: term ?? 0, systemTime: base + bootTime,
+            ttlTime: ttlBase + bootTime,
             time: ttlBase + bootTime - ttlClockOffset)
     }
 
-    /// Records a peer's system time, and adopts its clocks if they are the leader's or better than an estimate.
-    func handle(_ reading: ClockReading, from peer: MemberID, isLeader: Bool) {
+    /// Records a peer's system time, and adopts its clocks if they are the leader's or from a later term.
+    func handle(_ reading: ClockReading, from peer: MemberID) {
         guard [reading.systemTime, reading.ttlTime, reading.time].allSatisfy(Self.validTimes.contains) else { return }
         let bootTime = timers.bootTime
-        if reading.source == .leader && !isLeader || reading.source != .estimate && isEstimated {
-            if source != peer { samples.removeAll() }
+        let isLater = reading.source != .estimate && reading.term > term ?? 0
+        if isLater || reading.source == .leader && reading.term == term {
+            if isLater { samples.removeAll() }
             if samples.count == Self.maxSamples { samples.removeFirst() }
             samples.append(reading.ttlTime - bootTime)
             // The highest sample is from the message with the least delay.
-            (source, ttlBase, ttlClockOffset) = (peer, samples.max() ?? ttlBase, reading.ttlTime - reading.time)
+            ttlBase = samples.max() ?? ttlBase
+            ttlClockOffset = reading.ttlTime - reading.time
+            term = reading.term
         }
         // A shared TTL clock tells how long the message took.
         let delay = reading.source == .estimate ? 0 : ttlBase + bootTime - reading.ttlTime

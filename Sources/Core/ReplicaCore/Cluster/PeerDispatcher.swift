@@ -10,10 +10,11 @@ package final class PeerDispatcher: ReplicaComponent {
     private let leases: Leases
     private let snapshots: Snapshots
     private let startup: Startup
+    private let health: HealthMonitor
 
     init(
         _ context: ReplicaContext, _ membership: Membership, _ forwarded: ForwardedWrites, _ leases: Leases,
-        _ snapshots: Snapshots, _ startup: Startup
+        _ snapshots: Snapshots, _ startup: Startup, _ health: HealthMonitor
     ) {
         self.context = context
         self.membership = membership
@@ -21,6 +22,7 @@ package final class PeerDispatcher: ReplicaComponent {
         self.leases = leases
         self.snapshots = snapshots
         self.startup = startup
+        self.health = health
     }
 
     /// Returns the reason to reject a peer's handshake, or nil. Must precede the peer's messages.
@@ -36,6 +38,7 @@ package final class PeerDispatcher: ReplicaComponent {
     private func receive(_ message: PeerMessage) {
         switch message {
         case .raft, .forwarded: raft.step(.received(message))
+        case .health(let member, _, let report): health.receive(report, from: member)
         case .stateReport(let member, _, let report):
             if raft.configuration.contains(member) { files.passToArchiver(report, from: member) }
             raft.step(.received(message))
@@ -67,9 +70,11 @@ package final class PeerDispatcher: ReplicaComponent {
     }
 
     /// The clocks to send to peers.
-    package var clockReading: ClockReading? { disk.isStopping ? nil : clock.reading(isLeader: raft.isEstablishedLeader) }
+    package var clockReading: ClockReading? {
+        disk.isStopping ? nil : clock.reading(leaderTerm: raft.isLeading ? raft.term : nil)
+    }
 
     package func handleClockReading(_ reading: ClockReading, from member: MemberID) {
-        if !disk.isStopping { clock.handle(reading, from: member, isLeader: raft.isLeading) }
+        if !disk.isStopping { clock.handle(reading, from: member) }
     }
 }

@@ -39,6 +39,7 @@ final class Startup: ReplicaComponent {
     func handleCaughtUp() {
         guard !hasCaughtUp else { return }
         (hasCaughtUp, barrier) = (true, nil)
+        disk.mayBeBehindItself = false
         publishSelf()
         publishIfReady()
     }
@@ -73,14 +74,14 @@ final class Startup: ReplicaComponent {
     /// Starts serving clients once this member has caught up and has published its name and URLs.
     ///
     /// It also waits briefly for a cluster version, so that client writes follow the cluster's own initial entries. A member that
-    /// starts on a full disk cannot catch up. It serves the state that it had before the restart, provided that it has applied
-    /// all entries that it knows to be committed.
+    /// starts on a full disk cannot catch up. It admits clients only to send them to another member.
     func publishIfReady() {
-        guard let onPublished, hasCaughtUp || isStalledFollower && raft.applied.index >= raft.committed,
+        guard let onPublished, hasCaughtUp || disk.isStalled && raft.hasOtherLeader,
             membership.state.isPublished, !membership.state.clusterVersion.isEmpty || hasVersionWaitExpired,
             !awaitsInitialComparison
         else { return }
         self.onPublished = nil
+        disk.mayBeBehindItself = !hasCaughtUp
         let configuration = context.configuration
         logEvent(.published(name: configuration.name, clientURLs: configuration.clientURLs, cluster: context.cluster))
         work.add(.other(onPublished))

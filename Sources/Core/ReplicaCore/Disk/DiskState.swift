@@ -3,11 +3,11 @@ import Raft
 
 /// A change of the disk state that should be logged.
 enum DiskStateChange: Equatable {
-    case stalled(WriteStall)
+    case fault(Unavailable)
     case recovered
 }
 
-/// Tracks write stalls, quarantine and shutdown, which determine whether this member accepts requests.
+/// Tracks faults, quarantine and shutdown, which determine whether this member accepts requests.
 final class DiskState {
     enum Stage: Comparable {
         case running
@@ -21,47 +21,49 @@ final class DiskState {
     var isQuarantined: Bool
     /// Whether a sign of corruption awaits the check of the state database. A suspect member feeds no backup and no archive.
     var isSuspect = false
+    /// Whether this member has not caught up since it started. It may then lack entries that it had applied and answered.
+    var mayBeBehindItself = false
+    /// Whether this member has a fault and the others can do without it. It then sends its clients to them.
+    var isOutOfService = false
+    /// The reason why no flush will end soon, if any.
+    var flushStall: Unavailable?
+    /// The faults that `HealthCheck` has found.
+    var findings = HealthCheck.Findings()
+    /// The faults that the threads have reported.
     private var stalls: [WrittenFile: WriteStall] = [:]
-    /// The stall that was last logged.
-    private var lastLogged: WriteStall?
+    private var lastLogged: Unavailable?
     /// Monotonic nanoseconds.
-    private var writableSince: Int64?
-    private var stalledSince: Int64?
+    private var lastFaultTime: Int64 = 0
     private var nextBallastCheck: Int64 = 0
 
     init(isQuarantined: Bool) { self.isQuarantined = isQuarantined }
 
     var isStopping: Bool { stage == .stopping }
-    /// Whether writes are stalled. The usual cause is a full disk, but all causes are handled alike.
-    var isFull: Bool { !stalls.isEmpty }
-    var isStateDatabaseFull: Bool { stalls[.state] != nil }
-    private var stall: WriteStall? { stalls[.log] ?? stalls[.state] }
-
-    /// The state as `ReplicaMachine` sees it. If only the state database is stalled, the member can still vote and append
-    /// entries.
-    var space: DiskSpace { stalls[.log] != nil ? .full : stalls.isEmpty ? .free : .logOnly }
+    var logStall: Unavailable? { reportedStall(of: .log) ?? (findings.log == .responsive ? nil : .diskHangs(.log)) }
+    var stateStall: Unavailable? { reportedStall(of: .state) ?? (findings.state == .responsive ? nil : .diskHangs(.state)) }
+    /// Whether a file cannot be written. All causes are handled alike.
+    var isStalled: Bool { logStall != nil || stateStall != nil }
+    /// The reason why this member cannot do its job, if any.
+    var fault: Unavailable? { logStall ?? stateStall ?? (findings.isUnheard ? .unheard : findings.isLagging ? .lagging : nil) }
 
     func enter(_ next: Stage) { stage = max(stage, next) }
 
-    /// Records the stall of one file, or its end. Returns true if `isFull` has changed.
-    func update(_ file: WrittenFile, _ stall: WriteStall?, at now: Int64) -> Bool {
-        let wasFull = isFull
-        stalls[file] = stall
-        writableSince = isFull ? nil : writableSince ?? now
-        return wasFull != isFull
-    }
+    /// Records the stall of one file, or its end.
+    func update(_ file: WrittenFile, _ stall: WriteStall?) { stalls[file] = stall }
 
-    /// Returns the change to log, if any. A stall is logged at once, but recovery only after it has lasted, because a nearly full
+    /// Returns the change to log, if any. A fault is logged at once, but recovery only after it has lasted, because a nearly full
     /// disk changes state several times a second.
     ///
     /// - Parameter now: Monotonic nanoseconds.
     func changeToLog(at now: Int64) -> DiskStateChange? {
-        guard stall != lastLogged else { return nil }
-        if let stall {
-            lastLogged = stall
-            return .stalled(stall)
+        if let fault {
+            lastFaultTime = now
+            // Catching up is the end of any other fault.
+            guard fault != lastLogged, fault != .lagging || lastLogged == nil else { return nil }
+            lastLogged = fault
+            return .fault(fault)
         }
-        guard let writableSince, now - writableSince >= Self.settleNanoseconds else { return nil }
+        guard lastLogged != nil, now - lastFaultTime >= Self.settleNanoseconds else { return nil }
         lastLogged = nil
         return .recovered
     }
@@ -71,34 +73,24 @@ final class DiskState {
     /// Returns true periodically while the disk is writable. The caller then creates the ballast file, which allows a start on a
     /// full disk, if it is missing.
     func shouldCheckBallast(at now: Int64) -> Bool {
-        guard !isFull, now >= nextBallastCheck else { return false }
+        guard !isStalled, now >= nextBallastCheck else { return false }
         nextBallastCheck = now + Self.settleNanoseconds
         return true
     }
 
-    /// Returns true once a stall has lasted, and then once a second. The caller ends the watches so that their clients move to
-    /// another member.
-    ///
-    /// - Parameters:
-    ///   - isStalledFollower: Whether this member cannot write while another member is the leader.
-    ///   - now: Monotonic nanoseconds.
-    func shouldEndWatches(isStalledFollower: Bool, at now: Int64) -> Bool {
-        guard isStalledFollower, let since = stalledSince else {
-            stalledSince = isStalledFollower ? now : nil
-            return false
-        }
-        guard now - since >= Self.settleNanoseconds else { return false }
-        stalledSince = now - Self.settleNanoseconds + 1_000_000_000
-        return true
+    /// Returns the reason to reject a new write, if any.
+    func writeRejection() -> Unavailable? { linearizableRejection ?? fault }
+
+    /// The reason to reject a linearizable read, a watch or a lease request, if any.
+    var linearizableRejection: Unavailable? { readRejection ?? (isOutOfService ? .servedByOthers : nil) }
+
+    /// The reason to reject even a serializable read, if any.
+    var readRejection: Unavailable? {
+        isStopping ? .stopped : isQuarantined ? .corrupt : mayBeBehindItself ? .servedByOthers : nil
     }
 
-    /// Returns the reason to reject a new write, if any.
-    func writeRejection() -> Unavailable? { readRejection ?? stallReason }
-
-    var readRejection: Unavailable? { isStopping ? .stopped : isQuarantined ? .corrupt : nil }
-
-    var stallReason: Unavailable? {
-        switch stall {
+    func reportedStall(of file: WrittenFile) -> Unavailable? {
+        switch stalls[file] {
         case nil: nil
         case .diskFull: .diskFull
         case .locked: .filesLocked

@@ -2,7 +2,7 @@ import Codec
 import Raft
 
 /// The files of the data directory other than the two databases. Each completion handler is called once, on the event loop,
-/// also for a copy that is cancelled.
+/// also for a copy that is cancelled. No call waits for the disk.
 package protocol ReplicaFiles: AnyObject {
     /// Paths for the log messages.
     var memberDirectory: String { get }
@@ -31,8 +31,8 @@ package protocol ReplicaFiles: AnyObject {
     func passToArchiver(_ report: StateReport, from member: MemberID)
     /// Records across restarts that the state differs from the majority's.
     func recordDivergence()
-    /// Creates the ballast file if it is missing.
-    func ensureBallastFile()
+    /// Starts measuring the sizes above again, and creating the ballast file if that is wanted and it is missing.
+    func refresh(createsBallast: Bool)
 }
 
 /// A snapshot that is ready to be sent. Its owner closes `source`.

@@ -60,6 +60,18 @@ package protocol ReplicaTimers: AnyObject {
     func schedule(after nanoseconds: Int64, _ body: @escaping () -> Void) -> any Cancellable
 }
 
+/// The state of a thread that writes to a disk.
+package struct DiskSample {
+    /// Whether the thread has had work since the previous sample, and has not advanced.
+    let isBlocked: Bool
+    let lastSyncNanoseconds: Int64
+
+    package init(isBlocked: Bool = false, lastSyncNanoseconds: Int64 = 0) {
+        self.isBlocked = isBlocked
+        self.lastSyncNanoseconds = lastSyncNanoseconds
+    }
+}
+
 /// The queue of the log thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
 ///
 /// `persist`, `read` and `install` take effect in the order of the calls.
@@ -68,7 +80,7 @@ package protocol LogQueue: AnyObject {
     func persist(_ request: PersistRequest)
     /// Reads committed, durable entries: at least the first, and as many as a size limit allows. Result: `entriesRead`.
     func read(after: Index, upTo: Index)
-    /// Records the commit index, to be stored with the next write and at shutdown.
+    /// Records the last entry that is committed and durable, to be stored with the next write and at shutdown.
     func recordCommitIndex(_ index: Index)
     /// Result: `logCompacted`.
     func compact(upTo index: Index)
@@ -77,6 +89,7 @@ package protocol LogQueue: AnyObject {
     /// Replaces the log, and then the state, with a snapshot from `ReplicaFiles.verifySnapshot`. Result: `installed`, after the
     /// results of all entries that were dispatched before.
     func install(_ snapshot: SnapshotCopy)
+    func sampleLogDisk() -> DiskSample
 }
 
 /// The queue of the apply thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
@@ -93,6 +106,11 @@ package protocol StateQueue: AnyObject {
     var storeBytes: (total: UInt64, inUse: UInt64) { get }
     /// Result: one or more `applied`.
     func apply(_ entries: [LogEntry])
+    /// Lets the changes up to this entry, which is durable in the log, be flushed. Later ones stay in memory.
+    func allowFlush(upTo index: Index)
+    /// Sets the reason why no flush will end soon. Nothing waits for one until it is nil again.
+    func setFlushStall(_ reason: Unavailable?)
+    func sampleStateDisk() -> DiskSample
     /// Result: `read`, even if it is cancelled.
     func read(_ request: V2Read) -> any Cancellable
     /// Result: `v3Read`, unless it is cancelled. Returns nil if it is too small to be worth cancelling.

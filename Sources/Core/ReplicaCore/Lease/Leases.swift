@@ -26,6 +26,11 @@ package final class Leases: ReplicaComponent {
         forwarder = LeaseForwarder(lastNumber: context.firstNumber)
     }
 
+    func checkInvariants() throws(BrokenInvariant) {
+        try require(!lessor.isLeading || raft.isEstablishedLeader, "only an established leader decides about leases")
+        try lessor.checkInvariants()
+    }
+
     // MARK: Requests
 
     package var list: LeaseList { lessor.list }
@@ -44,7 +49,7 @@ package final class Leases: ReplicaComponent {
         _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?,
         _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) {
-        if let reason = disk.readRejection { return completion(.failure(reason)) }
+        if let reason = disk.linearizableRejection { return completion(.failure(reason)) }
         let deadline = timers.monotonic + context.requestTimeout
         let number = forwarder.add(lease, renews: renews, keys: keys, deadline: deadline, completion)
         work.perform { attemptRequest(number) }
@@ -204,7 +209,7 @@ package final class Leases: ReplicaComponent {
         // Leases expire in the order of their times, which only a complete heap has.
         if lessor.fillHeap() { return maintainSoon() }
         if writesLeaseCheckpoints, let checkpoint = lessor.takeCheckpoint(at: now) { append(checkpoint) }
-        guard lessor.hasExpired(at: now), !disk.isFull, !disk.isQuarantined else { return }
+        guard lessor.hasExpired(at: now), !disk.isStalled, !disk.isQuarantined else { return }
         if raft.isSingleVoter { expireLeases() } else { reads.afterReadIndex { [self] in expireLeases() } }
     }
 
@@ -221,7 +226,7 @@ package final class Leases: ReplicaComponent {
     /// voter.
     private func expireLeases() {
         // A quarantined leader rejects renewals, so it must not expire leases either.
-        guard raft.isEstablishedLeader, lessor.isLeading, !disk.isFull, !disk.isStopping, !disk.isQuarantined else {
+        guard raft.isEstablishedLeader, lessor.isLeading, !disk.isStalled, !disk.isStopping, !disk.isQuarantined else {
             return
         }
         let due = lessor.takeExpired(at: timers.monotonic, maxCount: Self.maxExpiriesPerTick)
@@ -244,7 +249,7 @@ package final class Leases: ReplicaComponent {
     }
 
     private var writesLeaseCheckpoints: Bool {
-        context.configuration.checkpointsLeases && !disk.isFull && !disk.isStopping && !disk.isQuarantined
+        context.configuration.checkpointsLeases && !disk.isStalled && !disk.isStopping && !disk.isQuarantined
     }
 
     /// Appends the checkpoint to this leader's log or drops it. It is never forwarded, because another leader has another lease

@@ -118,6 +118,17 @@ struct Lessor {
     /// The number of heap entries, including those of revoked leases.
     var heapCount: Int { expiryHeap.count }
 
+    func checkInvariants() throws(BrokenInvariant) {
+        try require(isLeading || timers.isEmpty && expiryHeap.isEmpty, "only a leader has lease timers")
+        guard isLeading, unqueued == nil else { return }
+        try require(timers.count == applied.byID.count, "each lease has a timer")
+        guard expiryHeap.count + timers.count <= 2 * BrokenInvariant.maxCheckedCount else { return }
+        for (id, timer) in timers.elements {
+            try require(contains(id) && timer.promisedEnd <= timer.end, "no lease expires before its promised end")
+            try require(expiryHeap.unordered.contains(Due(at: timer.heapTime, id: id)), "each lease is queued for its expiry")
+        }
+    }
+
     // MARK: Applied entries
 
     mutating func granted(_ lease: Int64, seconds ttl: Int64, at now: Int64) {

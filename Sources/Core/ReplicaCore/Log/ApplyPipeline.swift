@@ -5,11 +5,11 @@ import Replication
 
 /// Tracks the last index dispatched to the apply thread and the persist requests in flight.
 ///
-/// Entries reach the apply thread once and in order, and only from the event loop, when they are committed and locally durable.
+/// Entries reach the apply thread once and in order, and only from the event loop, when they are committed.
 /// Entries that are no longer in memory first return to the loop from the log file, one chunk at a time.
 ///
 /// Nothing is dispatched while a chunk is being read, because it would overtake the chunk. Nothing is dispatched while the apply
-/// thread has a backlog either. While the state database's disk is full, applied changes stay in memory, so only a bounded amount
+/// thread has a backlog either. While flushes are stalled, applied changes stay in memory, so only a bounded amount
 /// is dispatched and the rest waits in the log. A single voter is exempt: no other member can serve its clients, and its log does
 /// not grow meanwhile because it rejects writes.
 struct ApplyPipeline {
@@ -35,7 +35,7 @@ struct ApplyPipeline {
     /// Entries up to this index are applied or are in the apply thread's queue.
     private(set) var dispatched: Index
     private var chunk: Chunk?
-    /// The payload bytes dispatched since the state database's disk became full; nil while it is not full.
+    /// The payload bytes dispatched since flushes became stalled; nil while they are not.
     private var bytesWhileStalled: Int?
     private var inFlight = Deque<AfterPersist>()
     private var bytesToWrite = 0
@@ -93,7 +93,7 @@ struct ApplyPipeline {
 
     /// Starts reading the entries after `dispatched`, which are no longer in memory.
     ///
-    /// - Returns: The last index to read, or nil while the state database's disk is full.
+    /// - Returns: The last index to read, or nil while flushes are stalled.
     mutating func beginRead(upTo target: Index, isSingleVoter: Bool) -> Index? {
         guard isSingleVoter || bytesWhileStalled == nil else { return nil }
         chunk = .reading

@@ -4,13 +4,17 @@ import Replication
 
 /// Carries new entries to the log thread, and committed ones to the apply thread. `ApplyPipeline` holds the rules.
 ///
-/// No response is sent before the log's fsync, because the machine reports an entry as committed only when it is also durable on
-/// this member.
+/// An entry is applied, and its client answered, once a quorum has synced it. The local log may get it later, so the changes stay
+/// in the write buffers until then. See "Applying ahead of the disk" in docs/architecture/raft.md.
 final class CommitPipeline: ReplicaComponent {
     let context: ReplicaContext
     private var pipeline: ApplyPipeline
     private(set) var timeline = EntryTimeline()
     private var lastCommitNanoseconds: Int64 = 0
+    /// `RaftNode.durablyCommitted`, as the threads know it.
+    private var flushLimit: Index = 0
+    /// The indexes of membership entries that may not be durable yet, in ascending order.
+    private var membershipIndexes: [Index] = []
 
     init(_ context: ReplicaContext) {
         self.context = context
@@ -28,6 +32,10 @@ final class CommitPipeline: ReplicaComponent {
     func persist(_ request: PersistRequest, completing requests: [UInt64]) {
         pipeline.beginPersist(request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: requests))
         timeline.beginPersist(request.entries.first.map { $0.index...request.entries[request.entries.count - 1].index })
+        if let first = request.truncateFrom { membershipIndexes.removeAll { $0 >= first } }
+        if request.entries.hasAny(.membership) {
+            membershipIndexes += request.entries.filter { $0.payload.kind == EntryKind.membership.rawValue }.map(\.index)
+        }
         log.persist(request)
     }
 
@@ -56,21 +64,38 @@ final class CommitPipeline: ReplicaComponent {
 
     func install(_ snapshot: SnapshotCopy) {
         pipeline.install(snapshot.position.index)
+        membershipIndexes = []
         log.install(snapshot)
     }
 
     // MARK: The apply thread
 
-    /// Dispatches committed and locally durable entries to the apply thread, or reads them if they are no longer cached.
+    /// Whether entries have been dispatched that the local log does not have durably.
+    var isAheadOfLog: Bool { pipeline.dispatched > flushLimit }
+
+    /// The last entry that may be applied. A membership entry waits for the local log, because it acts outside the write
+    /// buffers: it can end the process, or change the format of the files.
+    private var applyLimit: Index {
+        disk.logStall == nil ? min(raft.committed, membershipIndexes.first?.previous ?? raft.committed) : flushLimit
+    }
+
+    /// Dispatches committed entries to the apply thread, or reads them if they are no longer cached.
     func dispatchCommitted() {
-        let (committed, isSingleVoter) = (raft.committed, raft.isSingleVoter)
+        if raft.durablyCommitted > flushLimit {
+            flushLimit = raft.durablyCommitted
+            log.recordCommitIndex(flushLimit)
+            stateQueue.allowFlush(upTo: flushLimit)
+            membershipIndexes.removeAll { $0 <= flushLimit }
+        }
+        let (committed, isSingleVoter) = (applyLimit, raft.isSingleVoter)
         guard committed > pipeline.dispatched else { return }
         let isBacklogged = stateQueue.isBacklogged
         guard let end = pipeline.dispatchTarget(committed: committed, isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
         else { return }
         if let entries = raft.machine.entries(after: pipeline.dispatched, upTo: end) {
             dispatch(entries)
-        } else if let last = pipeline.beginRead(upTo: end, isSingleVoter: isSingleVoter) {
+        } else if let last = pipeline.beginRead(upTo: min(end, flushLimit), isSingleVoter: isSingleVoter) {
+            assert(last > pipeline.dispatched, "the cache keeps every entry until it is durable")
             log.read(after: pipeline.dispatched, upTo: last)
         }
     }
@@ -78,9 +103,12 @@ final class CommitPipeline: ReplicaComponent {
     func handleRead(_ entries: [LogEntry]) { if pipeline.completeRead(entries) { dispatch(entries) } }
 
     private func dispatch(_ entries: [LogEntry]) {
+        assert(entries.last?.index ?? 0 <= raft.committed, "only committed entries are applied")
+        assert(
+            entries.last?.index ?? 0 <= flushLimit || !raft.isSingleVoter || !membershipIndexes.isEmpty,
+            "a sole voter applies only what it has synced")
         pipeline.dispatch(entries)
         timeline.dispatch(upTo: pipeline.dispatched, at: timers.monotonic)
-        log.recordCommitIndex(raft.committed)
         stateQueue.apply(entries)
     }
 
@@ -93,5 +121,15 @@ final class CommitPipeline: ReplicaComponent {
 
     func recordProgress(applied index: Index) { pipeline.recordProgress(applied: index) }
     func discardTimeline(upTo index: Index) { timeline.discard(upTo: index) }
-    func updateStateDisk(isFull: Bool) { pipeline.updateStateDisk(isFull: isFull) }
+    func setFlushStall(_ reason: Unavailable?) {
+        pipeline.updateStateDisk(isFull: reason != nil)
+        stateQueue.setFlushStall(reason)
+        dispatchCommitted()
+    }
+
+    func checkInvariants() throws(BrokenInvariant) {
+        try require(flushLimit <= raft.machine.core.durable, "only entries that are durable in the log may be flushed")
+        try require(raft.applied.index <= pipeline.dispatched, "only dispatched entries are applied")
+        try require(membershipIndexes.allSatisfy { $0 > pipeline.dispatched }, "a membership entry waits for the log")
+    }
 }

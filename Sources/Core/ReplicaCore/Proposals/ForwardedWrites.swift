@@ -44,7 +44,7 @@ final class ForwardedWrites: ReplicaComponent {
             return age.overflow || age.partialValue.magnitude > maxAge.magnitude
         }
         guard payloads.contains(where: isImplausible) else { return payloads }
-        return payloads.map { isImplausible($0) ? CommandCodec.shifted($0, to: now, ttlClockOffset: clock.ttlClockOffset) : $0 }
+        return payloads.map { isImplausible($0) ? CommandCodec.stamped($0, at: now, ttlClockOffset: clock.ttlClockOffset) : $0 }
     }
 
     /// On the follower, completes a request that the leader has denied.

@@ -22,7 +22,7 @@ final class KeyExpiry: ReplicaComponent {
     /// Starts a slice if a key has expired. A new leader first applies its opening entry, and thereby learns how far the previous
     /// leader's clock had advanced.
     func expire() {
-        guard raft.isEstablishedLeader, !disk.isFull else { return }
+        guard raft.isEstablishedLeader, !disk.isStalled else { return }
         let now = clock.ttlNow
         guard !isExpiring, let earliest, earliest <= now else { return }
         isExpiring = true
@@ -30,10 +30,14 @@ final class KeyExpiry: ReplicaComponent {
     }
 
     func proposeSlice(upTo time: Int64) {
-        guard raft.isEstablishedLeader, !disk.isFull, !disk.isStopping else { return endSlice() }
+        guard raft.isEstablishedLeader, !disk.isStalled, !disk.isStopping, time <= clock.ttlNow else { return endSlice() }
         var command = Command(.expire, .root)
         (command.expiration, command.ttlClockOffset) = (time, clock.ttlClockOffset)
-        proposals.addToBatch(CommandCodec.encode(command, time: clock.now, client: [], request: proposals.newRequest()))
+        let payload = CommandCodec.encode(command, time: clock.now, client: [], request: proposals.newRequest())
+        // Never forwarded, because the next leader's clock may be behind this one.
+        let last = raft.machine.core.last
+        raft.step(.leaderProposed([payload]))
+        if raft.machine.core.last == last { endSlice() }
     }
 
     func endSlice() { isExpiring = false }

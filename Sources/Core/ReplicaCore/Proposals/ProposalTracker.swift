@@ -76,6 +76,14 @@ struct ProposalTracker {
         return lastRequest
     }
 
+    func checkInvariants() throws(BrokenInvariant) {
+        try require(0 <= adminCount && adminCount <= waitList.count && adminBytes <= bytes, "admin proposals are pending")
+        try require(batch.isEmpty || isScheduled || isDelaying, "a batch has a task or a timer that proposes it")
+        guard waitList.count + batch.count <= BrokenInvariant.maxCheckedCount else { return }
+        try require(bytes == waitList.all.reduce(0) { $0 + $1.bytes }, "exactly the pending proposals take capacity")
+        try require(batchBytes == batch.reduce(0) { $0 + $1.size }, "the size of a batch is that of its proposals")
+    }
+
     // MARK: Admission
 
     /// - Parameter size: The payload size of the command in bytes.

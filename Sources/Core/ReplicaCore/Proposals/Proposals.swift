@@ -41,6 +41,13 @@ package final class Proposals: ReplicaComponent {
 
     func newRequest() -> UInt64 { tracker.newRequest() }
 
+    func checkInvariants() throws(BrokenInvariant) {
+        try tracker.checkInvariants()
+        guard queued.count <= BrokenInvariant.maxCheckedCount else { return }
+        try require(
+            queued.all.allSatisfy { queuedPaths[$0.payload.path] != nil }, "no deletion can pass a queued write of its key")
+    }
+
     // MARK: Admission
 
     private var isHeldByFlush: Bool { tracker.bytes >= stateQueue.pendingBytesAllowed }

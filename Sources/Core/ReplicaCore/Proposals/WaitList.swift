@@ -13,6 +13,8 @@ struct WaitList<Waiter> {
     private var deadlines = Deque<Deadline>()
 
     var count: Int { waiters.count }
+    /// In no particular order.
+    var all: some Collection<Waiter> { waiters.values }
 
     /// `deadline` is in the caller's time unit. A waiter does not expire before those that were added earlier.
     mutating func add(_ request: UInt64, deadline: Int64, _ waiter: Waiter) {

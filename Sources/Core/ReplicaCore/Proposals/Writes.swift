@@ -17,7 +17,7 @@ package final class Writes: ReplicaComponent {
 
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
         let size = command.value.count + command.path.bytes.count
-        if let reason = rejection {
+        if let reason = disk.writeRejection() {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
@@ -39,7 +39,7 @@ package final class Writes: ReplicaComponent {
     ) -> RequestToken {
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
-        if let reason = rejection {
+        if let reason = disk.writeRejection() {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed
@@ -48,8 +48,4 @@ package final class Writes: ReplicaComponent {
         return .proposal(request)
     }
 
-    private var rejection: Unavailable? {
-        if isStalledFollower { return .servedByOthers }
-        return disk.writeRejection()
-    }
 }

@@ -85,7 +85,7 @@ package final class Reads: ReplicaComponent {
     }
 
     package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
-        disk.isQuarantined ? nil : v2Cache.withValue { $0.serve(path, recursive: recursive, at: keysIndex) }
+        disk.readRejection != nil ? nil : v2Cache.withValue { $0.serve(path, recursive: recursive, at: keysIndex) }
     }
 
     package func cacheListing(_ body: any EncodedBytes, path: TreePath, recursive: Bool) {
@@ -100,7 +100,9 @@ package final class Reads: ReplicaComponent {
             completion(result)
             return .completed
         }
-        if let reason = disk.readRejection { return complete(ReadResult(.unavailable(reason), index: 0)) }
+        if let reason = quorum ? disk.linearizableRejection : disk.readRejection {
+            return complete(ReadResult(.unavailable(reason), index: 0))
+        }
         let request = V2Read(number: newNumber(), path: path, isRecursive: recursive, encoder: encoder)
         if quorum {
             guard skipsReadIndex else { return requestReadIndex(request.number, .v2(request, completion)) }
@@ -152,7 +154,7 @@ package final class Reads: ReplicaComponent {
     package func read(
         _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
     ) -> RequestToken {
-        if let reason = disk.readRejection {
+        if let reason = isSerializable ? disk.readRejection : disk.linearizableRejection {
             completion(.unavailable(reason))
             return .completed
         }
@@ -181,7 +183,7 @@ package final class Reads: ReplicaComponent {
     /// Completes when everything that was committed before the call is applied on this member.
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
-        let reason = disk.readRejection
+        let reason = disk.linearizableRejection
         if reason == nil, !skipsReadIndex { return requestReadIndex(newNumber(), .barrier(completion)) }
         completion(reason)
         return .completed
@@ -254,19 +256,17 @@ package final class Reads: ReplicaComponent {
         }
     }
 
-    /// The read timeout of a stalled follower in nanoseconds: about the time that one commit may take on a nearly full disk.
-    private static let stalledTimeout: Int64 = 500_000_000
-
     func failTimedOut(at now: Int64) {
-        // A stalled follower may never reach the read index, while other members can respond at once.
-        let isStalled = isStalledFollower
-        let limit = isStalled ? now + max(0, context.requestTimeout - Self.stalledTimeout) : now
-        let late = waiters.removeExpired(at: limit)
+        // A member that is out of service may never reach the read index.
+        let late = waiters.removeExpired(at: disk.isOutOfService ? .max : now)
         guard !late.isEmpty else { return }
         let connections = network.connections
         metrics.counters.readsFailed += UInt64(late.count)
         for waiter in late {
-            fail(waiter, isStalled ? .servedByOthers : raft.timeoutReason(since: waiter.start, at: now, connections: connections))
+            fail(
+                waiter,
+                disk.isOutOfService ? .servedByOthers : raft.timeoutReason(since: waiter.start, at: now, connections: connections)
+            )
         }
         raft.step(.readsAbandoned(late.map(\.number)))
     }

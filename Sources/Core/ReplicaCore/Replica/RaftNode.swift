@@ -15,6 +15,7 @@ package final class RaftNode {
     private let heartbeatMilliseconds: UInt64
     private let timers: any ReplicaTimers
     private let work: DeferredWork
+    private let clock: ClusterClock
     private let disk: DiskState
     private let metrics: NodeMetrics
     private var isStepping = false
@@ -26,12 +27,13 @@ package final class RaftNode {
 
     init(
         _ machine: ReplicaMachine, _ configuration: ReplicaConfiguration, timers: any ReplicaTimers, work: DeferredWork,
-        disk: DiskState, metrics: NodeMetrics
+        clock: ClusterClock, disk: DiskState, metrics: NodeMetrics
     ) {
         self.machine = machine
         self.machine.maxLearners = configuration.maxLearners
         self.timers = timers
         self.work = work
+        self.clock = clock
         self.disk = disk
         self.metrics = metrics
         applied = machine.applied
@@ -42,7 +44,10 @@ package final class RaftNode {
 
     var leader: MemberID { machine.core.leader }
     var term: Term { machine.core.term }
-    var committed: Index { machine.core.committed }
+    /// The entries up to this index are durable on a quorum, which need not include this member.
+    var committed: Index { machine.core.commit }
+    /// The entries up to this index are committed, and durable in the local log.
+    var durablyCommitted: Index { machine.core.committed }
     var configuration: Configuration { machine.core.configuration }
     /// Whether this member is the only voter.
     package var isSingleVoter: Bool { machine.isSingleVoter }
@@ -70,13 +75,14 @@ package final class RaftNode {
     private func stepOnce(_ event: ReplicaEvent) {
         var effects = ReplicaEffects()
         let now = timers.monotonicMilliseconds
+        machine.clock = (clock.now, clock.ttlClockOffset)
         machine.handle(event, at: now, into: &effects)
         replica?.execute(effects)
         scheduleTimer()
     }
 
     /// Records the machine's leader. Returns false if it has not changed.
-    func updateLeader(_ clock: ClusterClock) -> Bool {
+    func updateLeader() -> Bool {
         let leader = leader
         guard leader != leaderTracker.current else { return false }
         if leader != .none { metrics.counters.leaderChanges += 1 }

@@ -8,7 +8,7 @@ import Replication
 ///
 /// 1. `Writes` admits it, and `Proposals` adds it to a batch, which goes to the machine at the end of the event-loop tick.
 /// 2. The log thread commits the batch while the peers write it too, and reports back.
-/// 3. `CommitPipeline` passes the entries to the apply thread once they are committed and locally durable.
+/// 3. `CommitPipeline` passes the entries to the apply thread once a quorum has synced them.
 /// 4. In `handleApplied`, watchers get the events and then the client gets its response.
 ///
 /// Confined to one event loop. `DeferredWork` explains how callbacks are kept from re-entering a state change.
@@ -18,7 +18,7 @@ package final class Replica: ReplicaComponent {
     let expiry: KeyExpiry
     let clockSteps: ClockSteps
     let startup: Startup
-    let diskMonitor: DiskMonitor
+    let health: HealthMonitor
     package let membership: Membership
     package let proposals: Proposals
     package let reads: Reads
@@ -59,9 +59,9 @@ package final class Replica: ReplicaComponent {
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context, reads)
         startup = Startup(context, membership, proposals, reads)
-        diskMonitor = DiskMonitor(context, pipeline, proposals, copies, v3Watches)
+        health = HealthMonitor(context, pipeline, proposals, leases, copies, v2Watches, v3Watches, startup)
         quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
-        peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup)
+        peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup, health)
         statistics = Statistics(context, membership, proposals, reads, v2Watches, v3Watches)
         snapshots.quarantine = quarantine
         raft.replica = self
@@ -137,6 +137,8 @@ package final class Replica: ReplicaComponent {
     }
 
     private func tick(at now: Int64) {
+        health.tick(at: now)
+        raft.step(.stateBytes(files.stateBytes))
         clockSteps.stepIfDue()
         leases.failTimedOut(at: now)
         proposals.failTimedOut(at: now)
@@ -148,7 +150,6 @@ package final class Replica: ReplicaComponent {
         expiry.expire()
         leases.maintain(at: now)
         v3Watches.tick(at: now)
-        diskMonitor.tick(at: now)
         alarms.updateQuotaAlarm()
     }
 
@@ -161,13 +162,14 @@ package final class Replica: ReplicaComponent {
             pipeline.persist(request, completing: completed)
         }
         pipeline.dispatchCommitted()
+        for case .becameLeader in effects.logEvents { clockSteps.handleElection() }
         membership.send(effects.send)
         for message in effects.fetch { context.host.log.fetch(message) }
         for read in effects.readsReleased {
             if startup.isBarrier(read.number) { startup.handleCaughtUp() } else { reads.release(read.number) }
         }
         for number in effects.readsFailed { reads.fail(number, .noLeader) }
-        if effects.makeStateDurable { stateQueue.makeDurable(upTo: raft.committed) }
+        if effects.makeStateDurable { stateQueue.makeDurable(upTo: raft.durablyCommitted) }
         if let target = effects.compactLog { pipeline.compactLog(upTo: target) }
         for member in effects.sendSnapshot { copies.requestSnapshot(for: member) }
         if let position = effects.installSnapshot { snapshots.install(position) }
@@ -176,7 +178,7 @@ package final class Replica: ReplicaComponent {
         for finding in effects.findings { quarantine.handle(finding) }
         if effects.checkState { quarantine.suspect(because: "the states of the members differ") }
         if let rejected = effects.rejectedAppend { network.logRejectedEntry(from: rejected.from, at: rejected.index) }
-        guard raft.updateLeader(clock) else { return }
+        guard raft.updateLeader() else { return }
         leadership.handleLeaderChange()
         guard raft.isLeading else { return leases.stopLeading() }
         expiry.endSlice()
@@ -190,6 +192,21 @@ package final class Replica: ReplicaComponent {
         // Sends what they have queued for the peers.
         work.perform {}
         reads.freeEvicted()
+        assert(brokenInvariant == nil, "replica: \(brokenInvariant ?? "")")
+    }
+
+    /// The first invariant of the components that does not hold. All of them hold between two updates.
+    package var brokenInvariant: StaticString? {
+        do {
+            try pipeline.checkInvariants()
+            try proposals.checkInvariants()
+            try leases.checkInvariants()
+            try v2Watches.checkInvariants()
+            try v3Watches.checkInvariants()
+            return nil
+        } catch {
+            return error.invariant
+        }
     }
 
     private func receive(_ message: LoopMessage) {
@@ -211,17 +228,16 @@ package final class Replica: ReplicaComponent {
         case .watchRejected(let token, let path): v2Watches.handleRejectedLookup(token, path)
         case .expirySlice(let time): expiry.proposeSlice(upTo: time)
         case .stateDurable(let index, let isIdle):
-            raft.step(.stateBytes(files.stateBytes))
             raft.step(.stateDurable(index, isIdle: isIdle))
         case .logCompacted(let position): raft.step(.logCompacted(position))
         case .logExpired(let index): raft.step(.logExpired(index))
         case .logBytesAllowed(let bytes): raft.step(.logBytesAllowed(bytes))
-        case .writeStalled(let file, let stall): diskMonitor.handleWriteStall(of: file, reason: stall)
+        case .writeStalled(let file, let stall): health.handleWriteStall(of: file, reason: stall)
         case .commitDuration(let nanoseconds, isLog: true): pipeline.recordCommit(nanoseconds: nanoseconds)
         case .commitDuration(let nanoseconds, isLog: false): metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
         case .installed(let snapshot): handleInstalled(snapshot)
         case .flushed: copies.handleStateFlushed()
-        case .digests(let digests): if !disk.isStopping { raft.step(.digests(digests, archives: files.archiveReports)) }
+        case .digests(let digests): if !disk.isStopping { raft.step(.digests(digests, archives: health.archiveReports)) }
         }
     }
 

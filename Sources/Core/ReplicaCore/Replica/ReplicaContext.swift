@@ -34,7 +34,7 @@ final class ReplicaContext {
         let machine = stored.makeMachine(
             configuration, now: host.timers.monotonicMilliseconds, incarnation: incarnation,
             seed: host.run)
-        raft = RaftNode(machine, configuration, timers: host.timers, work: work, disk: disk, metrics: metrics)
+        raft = RaftNode(machine, configuration, timers: host.timers, work: work, clock: clock, disk: disk, metrics: metrics)
     }
 }
 
@@ -61,8 +61,6 @@ extension ReplicaComponent {
 
     func logEvent(_ event: ReplicaLogEvent) { context.host.logEvent(event) }
 
-    /// Whether this member cannot write, so that its state grows stale, while another member is the leader.
-    var isStalledFollower: Bool { disk.isFull && !disk.isStopping && raft.hasOtherLeader }
 }
 
 extension ReplicaTimers {

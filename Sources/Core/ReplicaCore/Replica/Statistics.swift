@@ -37,13 +37,14 @@ package final class Statistics: ReplicaComponent {
         status.leaderSince = raft.leaderTracker.since == 0 ? 0 : raft.leaderTracker.since - clock.ttlClockOffset
         status.startTime = startTime - clock.ttlClockOffset
         status.term = raft.term.value
+        status.appliedTerm = raft.applied.term.value
         status.commitIndex = raft.committed.value
         status.appliedIndex = appliedIndex
         status.clusterVersion = membership.state.clusterVersion
         status.format = membership.state.format
         status.keysIndex = reads.keysIndex
         status.isLeader = raft.isLeading
-        status.writeStall = disk.stallReason
+        status.fault = disk.fault
         (status.now, status.ttlClockOffset) = (clock.now, clock.ttlClockOffset)
         status.electionTimeoutMilliseconds = context.configuration.electionMilliseconds
         return status

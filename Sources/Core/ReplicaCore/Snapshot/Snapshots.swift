@@ -74,7 +74,7 @@ package final class Snapshots: ReplicaComponent {
     package func admit(_ position: LogPosition, bytes: UInt64, from member: MemberID) -> String? {
         if disk.isStopping { return "stopped" }
         if raft.machine.comparison.isInMinority { return Self.minorityRejection }
-        if disk.isFull { return "no space left on the device, or its files cannot be written" }
+        if disk.isStalled { return "no space left on the device, or its files cannot be written" }
         if position.index <= raft.committed { return "entry \(position.index) is already committed on the receiver" }
         if let limit = files.maxSnapshotBytes, bytes > limit {
             logEvent(

@@ -16,7 +16,7 @@ package final class StateCopies: ReplicaComponent {
 
     package func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
         // The flush that a backup needs would never complete.
-        if let reason: Unavailable = disk.readRejection ?? (disk.isStateDatabaseFull ? disk.stallReason : nil) {
+        if let reason = disk.flushStall ?? disk.readRejection {
             completion(.failure(reason))
             return .completed
         }

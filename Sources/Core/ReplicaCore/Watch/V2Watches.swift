@@ -35,14 +35,19 @@ package final class V2Watches: ReplicaComponent {
     /// The watchers that wait for an event.
     var count: Int { index.count }
 
+    func checkInvariants() throws(BrokenInvariant) {
+        guard watchers.count <= BrokenInvariant.maxCheckedCount else { return }
+        try require(index.count == watchers.values.count { $0.runningLookup == nil }, "a v2 watcher is looked up or registered")
+    }
+
     package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
         lastNumber += 1
         let token = WatchToken(lastNumber)
         metrics.counters.watchRequests += 1
         if disk.isStopping {
             sink.ended()
-        } else if disk.isQuarantined {
-            sink.unavailable(.corrupt)
+        } else if let reason = disk.linearizableRejection {
+            sink.unavailable(reason)
         } else {
             let lookup = V2WatchLookup(token: token, path: path, isRecursive: recursive, since: since)
             let watcher = Watcher(lookup, isStream: isStream, sink: sink)

@@ -40,6 +40,20 @@ package final class V3Watches: ReplicaComponent {
         set { catchUp.isClientMemoryExhausted = newValue }
     }
 
+    func checkInvariants() throws(BrokenInvariant) {
+        try require(hub.revisions.current <= revisions.current, "no watcher is ahead of the store")
+        guard queue.isIdle, streams.count + hub.counts.watchers <= BrokenInvariant.maxCheckedCount else { return }
+        try require(hub.revisions.current == revisions.current, "an idle queue has dispatched all events")
+        let watchers = streams.values.flatMap(\.watchers.values)
+        try require(hub.counts.watchers == watchers.count, "each watcher has an open stream")
+        try require(hub.heldBytes == watchers.reduce(0) { $0 + $1.heldBytes }, "held events belong to a watcher")
+        try require(!watchers.contains { $0.state == .detached || $0.state == .closed }, "each watcher is synced or catching up")
+        for stream in streams.values {
+            let unsynced = stream.watchers.values.count { $0.state != .synced }
+            try require(stream.unsyncedCount == unsynced, "progress notifications wait for exactly the unsynced watchers")
+        }
+    }
+
     // MARK: Requests of clients
 
     package func open(_ sink: any MVCCWatchSink) -> WatchStreamToken {
@@ -49,7 +63,7 @@ package final class V3Watches: ReplicaComponent {
     }
 
     package func add(_ watch: MVCCWatch, to token: WatchStreamToken) {
-        if disk.isQuarantined { return work.perform { endAll(.corrupt) } }
+        if let reason = disk.linearizableRejection { return work.perform { endAll(reason) } }
         submit(bytes: watch.range.start.count + watch.range.rangeEnd.count) { [self] in
             guard let stream = streams[token.number], stream.watchers[watch.id] == nil else { return }
             let watcher = hub.add(watch, to: stream)

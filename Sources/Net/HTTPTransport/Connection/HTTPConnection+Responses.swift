@@ -114,6 +114,7 @@ extension HTTPConnection {
     /// Completes the response, then continues with the next request or closes the connection.
     func finishResponse() {
         generation &+= 1
+        isReused = true
         onClose = nil
         onInputClosed = nil
         commonFields = ByteBuffer()

@@ -44,6 +44,8 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
 
     /// Incremented for each request. An exchange with an older generation has ended.
     var generation: UInt64 = 0
+    /// Whether an earlier request on this connection has got its response.
+    var isReused = false
     var commonFields = ByteBuffer()
     /// See `HTTPExchange.responderState`.
     var responderState: AnyObject?

@@ -172,6 +172,9 @@ extension V3Error {
         case .diskFull: self = .noSpace
         case .filesLocked: self.init(.unavailable, "etcdserver: another program has locked the files of this member")
         case .filesRemoved: self.init(.unavailable, "etcdserver: the files of this member were removed")
+        case .diskHangs: self.init(.unavailable, "etcdserver: the disk of this member does not answer")
+        case .lagging: self.init(.unavailable, "etcdserver: this member lags far behind the others")
+        case .unheard: self.init(.unavailable, "etcdserver: the leader does not hear this member")
         // With this message, etcd's clientv3 knows that nothing was done and retries on another member, even for writes.
         case .servedByOthers: self.init(.unavailable, "there is no connection available")
         case .corrupt: self = .corrupt

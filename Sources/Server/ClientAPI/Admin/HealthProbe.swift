@@ -5,7 +5,7 @@ import ReplicaCore
 import ReplicaRuntime
 import V2Store
 
-/// Serves `/health`. A member is healthy if it is ready, has free disk space, knows a leader, and completes a quorum read within
+/// Serves `/health`. A member is healthy if it is ready, has no fault, knows a leader, and completes a quorum read within
 /// a second. With `?serializable=true` it is a liveness probe, which needs neither a quorum nor a finished start.
 final class HealthProbe {
     /// Nil until the replica exists.
@@ -36,6 +36,7 @@ final class HealthProbe {
         let query = ProbeQuery(request, query)
         if let reason = localProblem(excluding: query.excluded) { return fail(reason, on: exchange) }
         if query.isSerializable { return succeed(on: exchange) }
+        if let fault = replica?.status.fault, fault != .diskFull { return fail(V3Error(fault).message, on: exchange) }
         guard let replica else { return fail(isHealing ? "NOT READY, HEALING" : "NOT READY, STARTING", on: exchange) }
         if replica.status.leader == 0 { return fail("RAFT NO LEADER", on: exchange) }
         guard isReady else { return fail("NOT READY, STARTING", on: exchange) }
@@ -49,13 +50,14 @@ final class HealthProbe {
 
     private var isCorrupt: Bool { replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } }
 
-    /// The alarm or the fault of this member's files that makes it unhealthy, if any.
+    /// The alarm or the fault of this member's files that fails the liveness probe too, if any. A restart cures neither a
+    /// hanging disk nor a lag.
     private func localProblem(excluding excluded: Set<String>) -> String? {
         if isCorrupt, !excluded.contains("CORRUPT") { return "ALARM CORRUPT" }
-        let stall = replica?.status.writeStall
-        if let stall, stall != .diskFull { return V3Error(stall).message }
+        let fault = replica?.status.fault
+        if let fault, fault == .filesLocked || fault == .filesRemoved { return V3Error(fault).message }
         // etcd raises this alarm when its quota is full, and exits when its disk is full.
-        let isFull = stall != nil || alarms.contains { $0.kind == .noSpace }
+        let isFull = fault == .diskFull || alarms.contains { $0.kind == .noSpace }
         return isFull && !excluded.contains("NOSPACE") ? "ALARM NOSPACE" : nil
     }
 
@@ -85,7 +87,7 @@ final class HealthProbe {
         case .dataCorruption: isCorrupt ? "alarm activated: CORRUPT" : nil
         // This is the liveness check. A restart does not help a member that waits for a quorum, and begins a healing again.
         case .serializableRead: nil
-        case .linearizableRead: isReady ? nil : "not ready"
+        case .linearizableRead: replica?.status.fault.map { V3Error($0).message }
         case .nonLearner: (replica as? any MaintenanceBackend)?.isLearner == true ? "not supported for learner" : nil
         }
     }

@@ -7,7 +7,7 @@ extension PrometheusHandler {
             "etclite_healing", .gauge, health.isHealing ? 1 : 0,
             help: "Whether this member is replacing its state database (1) or not (0).")
         page.writeMetric(
-            "etclite_corrupt_files_kept", .gauge, configuration.hasCorruptFiles() ? 1 : 0,
+            "etclite_corrupt_files_kept", .gauge, replica?.counters.hasCorruptFiles == true ? 1 : 0,
             help: "Whether this member has healed and still keeps the corrupt files (1) or not (0).")
         guard let scrub = configuration.scrubber?.metrics else { return }
         page.writeMetric("etclite_scrub_passes_total", .counter, scrub.passes, help: "Number of complete passes of the scrub.")

@@ -187,8 +187,10 @@ final class PrometheusHandler {
             page.writeString("etcd_server_feature_enabled{\(labels)} \(gate.isEnabled ? 1 : 0)\n")
         }
         page.writeMetric(
-            "etclite_write_stalled", .gauge, status.writeStall == nil ? 0 : 1,
-            help: "Whether a full disk, or a locked or removed file, keeps this member from writing (1) or not (0).")
+            "etclite_write_stalled", .gauge, status.fault == nil ? 0 : 1,
+            help:
+                "Whether a fault of its disk, its files or its link to the leader makes this member reject writes (1) or not (0)."
+        )
         let alarms = services?.context.reportedAlarms ?? []
         page.writeMetric(
             "etclite_alarms", .gauge,

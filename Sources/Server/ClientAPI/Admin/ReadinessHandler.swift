@@ -11,7 +11,7 @@ final class ReadinessHandler {
         case dataCorruption = "data_corruption"
         /// This member can serve local reads.
         case serializableRead = "serializable_read"
-        /// A quorum confirms that this member is up to date.
+        /// This member has no fault, and a quorum confirms that it is up to date.
         case linearizableRead = "linearizable_read"
         /// This member votes. A learner rejects nearly all calls.
         case nonLearner = "non_learner"
@@ -59,7 +59,7 @@ final class ReadinessHandler {
         // A single check cannot be excluded.
         let included = probe.check.map { [$0] } ?? probe.endpoint.checks.filter { !query.excluded.contains($0.rawValue) }
         let respond = { [self] (quorumProblem: String?) in
-            let results = included.map { ($0, $0 == .linearizableRead ? quorumProblem : health.problem(with: $0)) }
+            let results = included.map { ($0, health.problem(with: $0) ?? ($0 == .linearizableRead ? quorumProblem : nil)) }
             for (check, problem) in results { record(Probe(endpoint: probe.endpoint, check: check), hasPassed: problem == nil) }
             finish(results, isVerbose: query.isVerbose, on: exchange)
         }

@@ -1,3 +1,4 @@
+import Background
 import Glibc
 import NIOCore
 import ReplicaCore
@@ -19,8 +20,11 @@ extension ListingFile {
         onRelease: @escaping @Sendable () -> Void
     ) {
         self.init(size: size, descriptor: descriptor, hasWaiter: hasWaiter) {
-            close(descriptor)
-            onRelease()
+            // Closing deletes the file, which waits for the disk.
+            BackgroundPool.member.submit {
+                close(descriptor)
+                onRelease()
+            }
         }
     }
 }

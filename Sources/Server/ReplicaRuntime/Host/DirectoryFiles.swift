@@ -12,6 +12,7 @@ import StorageFiles
 final class DirectoryFiles: ReplicaFiles {
     let directory: DataDirectory
     let fileLock: StateFileLock
+    let survey: DirectorySurvey
     /// Nil if the history is off. The history gives up its space for backups and snapshots.
     let archiveWorker: ArchiveWorker?
     /// When the last backup was read to its end, in nanoseconds since 1970 UTC.
@@ -35,6 +36,7 @@ final class DirectoryFiles: ReplicaFiles {
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.directory = directory
+        survey = DirectorySurvey(directory)
         self.identity = identity
         self.configuration = configuration
         self.fileLock = fileLock
@@ -47,15 +49,15 @@ final class DirectoryFiles: ReplicaFiles {
     var memberDirectory: String { directory.member }
     var divergenceMarker: String { MarkerFile.diverged.path(in: directory) }
 
-    var stateBytes: Int { FileOperations.size(directory.stateDatabase) ?? 0 }
+    var stateBytes: Int { survey.latest.stateBytes }
 
     var maxSnapshotBytes: UInt64? {
         // The history shrinks as the snapshot arrives.
         let history = archiveWorker?.status.bytes ?? 0
-        return FileOperations.freeBytes(directory.member).map { UInt64(max(0, $0 + history - SpaceBudget.headroomBytes)) }
+        return survey.latest.freeBytes.map { UInt64(max(0, $0 + history - SpaceBudget.headroomBytes)) }
     }
 
-    var storeLimit: StoreLimit { StoreLimit(quotaBytes: configuration.quotaBytes, stateDatabase: directory.stateDatabase) }
+    var storeLimit: StoreLimit { StoreLimit(quotaBytes: configuration.quotaBytes, survey: survey) }
 
     func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
@@ -119,7 +121,8 @@ final class DirectoryFiles: ReplicaFiles {
     func passToArchiver(_ report: StateReport, from member: MemberID) { archiveWorker?.mailbox.receive(report, from: member) }
     func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
-    /// Reports the errors of a source's reads, and calls `onLastRead` on the loop.
+    /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so that is
+    /// done in the background.
     private func observe(_ source: CopySource, onLastRead: @escaping () -> Void = {}) -> CopySource {
         let (bound, loop, logEvent) = (NIOLoopBound((files: self, onLastRead: onLastRead), eventLoop: loop), loop, logEvent)
         return CopySource(
@@ -134,7 +137,7 @@ final class DirectoryFiles: ReplicaFiles {
                     loop.execute { bound.value.files.handle(error) }
                     throw error
                 }
-            }, close: source.close)
+            }, close: { BackgroundPool.member.submit(run: source.close) })
     }
 
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
@@ -161,22 +164,22 @@ final class DirectoryFiles: ReplicaFiles {
     func remove(_ path: String) {
         verified[path] = nil
         // Leftover files are removed at the next start.
-        do { try FileOperations.remove(path) } catch { logEvent(.snapshotFailed("\(error)")) }
-    }
-
-    func recordDivergence() {
-        do {
-            try MarkerFile.diverged.create(in: directory)
-        } catch {
-            logEvent(.divergenceNotRecorded(error.description))
+        BackgroundPool.member.submit { [logEvent] in
+            do { try FileOperations.remove(path) } catch { logEvent(.snapshotFailed("\(error)")) }
         }
     }
 
-    func ensureBallastFile() {
-        guard !BallastFile.exists(in: directory) else { return }
-        let path = directory.path
-        BackgroundPool.member.submit { BallastFile.create(in: DataDirectory(path: path)) }
+    func recordDivergence() {
+        BackgroundPool.member.submit { [path = directory.path, logEvent] in
+            do throws(StorageError) {
+                try MarkerFile.diverged.create(in: DataDirectory(path: path))
+            } catch {
+                logEvent(.divergenceNotRecorded(error.description))
+            }
+        }
     }
+
+    func refresh(createsBallast: Bool) { survey.refresh(createsBallast: createsBallast) }
 }
 
 extension SnapshotCopy {

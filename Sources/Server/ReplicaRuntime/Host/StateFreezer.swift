@@ -18,7 +18,7 @@ struct StateFreezer: Sendable {
             flushWorker.submit(.freeze { replies.submit($0) })
             var reply: [FrozenState?] = []
             while reply.isEmpty {
-                guard !cancellation.isCancelled, !flushWorker.isDiskFull else { return nil }
+                guard !cancellation.isCancelled, !flushWorker.isStalled else { return nil }
                 reply = replies.takeAll(timeoutMilliseconds: Self.pauseMilliseconds)
             }
             if let frozen = reply[0] { return frozen }

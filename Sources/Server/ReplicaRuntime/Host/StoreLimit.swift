@@ -1,12 +1,10 @@
-import StorageFiles
-
 /// The size limit of the state database: the quota or, without one, what fits on its disk, if that is known.
 struct StoreLimit: Sendable {
     /// 0 if there is none.
     let quotaBytes: UInt64
-    let stateDatabase: String
+    let survey: DirectorySurvey
 
-    var freeDiskBytes: UInt64? { FileOperations.freeBytes(stateDatabase).map(UInt64.init(clamping:)) }
+    var freeDiskBytes: UInt64? { survey.latest.freeBytes.map(UInt64.init(clamping:)) }
 
     /// - Parameter bytes: The current size.
     func maxBytes(now bytes: UInt64) -> UInt64 {

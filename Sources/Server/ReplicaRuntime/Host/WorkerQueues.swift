@@ -62,6 +62,11 @@ final class WorkerQueues: LogQueue, StateQueue {
     func compact(upTo index: Index) { threads?.log.requestCompaction(upTo: index) }
     func fetch(_ message: Message) { threads?.fetcher.fetch(message) }
     func install(_ snapshot: SnapshotCopy) { threads?.log.submit(.install(files.takeVerified(snapshot.path))) }
+    func sampleLogDisk() -> DiskSample { sample(threads?.log.progress) }
+
+    private func sample(_ progress: DiskProgress?) -> DiskSample {
+        DiskSample(isBlocked: progress?.sampleIsBlocked() ?? false, lastSyncNanoseconds: progress?.lastSyncNanoseconds ?? 0)
+    }
 
     // MARK: The state
 
@@ -75,6 +80,13 @@ final class WorkerQueues: LogQueue, StateQueue {
     }
 
     func apply(_ entries: [LogEntry]) { submit(.entries(entries)) }
+    func allowFlush(upTo index: Index) { threads?.flushWorker.handoff.allow(upTo: index) }
+    func sampleStateDisk() -> DiskSample { sample(threads?.flushWorker.progress) }
+
+    func setFlushStall(_ reason: Unavailable?) {
+        threads?.flushWorker.handoff.setStall(reason)
+        threads?.flushWorker.releaseWaitersIfStalled()
+    }
 
     func read(_ request: V2Read) -> any Cancellable {
         let listing = V2ScanWorker.Listing(

@@ -133,6 +133,7 @@ package final class ReplicaService: @unchecked Sendable {
     var statistics: ReplicaStatistics {
         var counters = replica.statistics.counters(pinnedWALBytes: queues.pinnedWALBytes)
         counters.mvcc.compactedRows = queues.compactedRows
+        counters.hasCorruptFiles = files.survey.latest.hasCorruptFiles
         return ReplicaStatistics(
             counters: counters, store: replica.statistics.store, peers: network.records, followers: network.followers,
             appendCounts: network.appendCounts, archiver: archiverStatus)

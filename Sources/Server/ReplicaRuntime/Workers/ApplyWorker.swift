@@ -159,13 +159,13 @@ final class ApplyWorker: @unchecked Sendable {
     }
 
     /// While changes are buffered, the thread must wake up to flush them in time. While work waits for a flush, it must wake up to
-    /// notice a full disk, because only a successful flush wakes it.
+    /// notice a stall, because only a successful flush wakes it.
     private var waitMilliseconds: Int? { bufferingSince == nil && flushWaiters.isEmpty ? nil : FlushPolicy.ageMilliseconds }
 
     /// Processes `items`. Returns true if one of them was `stop`.
     private func process(_ items: [Item]) throws(StorageError) -> Bool {
         var isStopping = false
-        if let removedHash = flushWorker.takeCommit() {
+        if let removedHash = flushWorker.handoff.takeCommit() {
             completeFlush(removedHash)
             reader.releaseCacheMemory()
         }
@@ -245,7 +245,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private func read(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) throws(StorageError) {
         // Without disk space for a temporary file, build the listing here however long it takes: reads must work on a full disk.
-        guard !listing.isWithoutFile, !flushWorker.isDiskFull else { return try read(listing, within: .unlimited, &messages) }
+        guard !listing.isWithoutFile, !flushWorker.isStalled else { return try read(listing, within: .unlimited, &messages) }
         let key = ListingKey(path: listing.path, isRecursive: listing.isRecursive)
         if let until = tooLarge[key] {
             if WallClock.monotonic < until { return flushWaiters.append((stateMachine.applied.index, .listing(listing))) }
@@ -316,19 +316,19 @@ final class ApplyWorker: @unchecked Sendable {
         for (index, waiter) in flushWaiters {
             switch waiter {
             case .flush where index <= stateMachine.flushed.index: messages.append(.flushed)
-            case .vacuum(_, let done) where flushWorker.isDiskFull: done()
+            case .vacuum(_, let done) where flushWorker.isStalled: done()
             case .vacuum(let compacted, let done) where index <= stateMachine.flushed.index:
                 flushWorker.vacuum(after: compacted, done: done)
             case .listing(let listing) where index <= stateMachine.flushed.index || listing.cancellation.isCancelled:
                 v2ScanWorker.submit(listing)
-            case .listing(let listing) where flushWorker.isDiskFull:
+            case .listing(let listing) where flushWorker.isStalled:
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
             case .leaseKeys(let query) where index <= stateMachine.flushed.index: inbox.submit(.readV3([.leaseKeys(query.lease)]))
-            case .leaseKeys(let query) where flushWorker.isDiskFull:
+            case .leaseKeys(let query) where flushWorker.isStalled:
                 append(.leaseKeys(query, try stateMachine.keys(ofLease: query.lease)), to: &messages)
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
-            case .query(_, let cancellation, let done) where flushWorker.isDiskFull || cancellation.isCancelled: done(nil)
+            case .query(_, let cancellation, let done) where flushWorker.isStalled || cancellation.isCancelled: done(nil)
             case .flush, .vacuum, .listing, .leaseKeys, .query: rest.append((index, waiter))
             }
         }
@@ -391,7 +391,7 @@ final class ApplyWorker: @unchecked Sendable {
     private func flushIfFull(_ messages: inout [LoopMessage]) throws(StorageError) {
         guard flushPolicy.isFull else { return }
         try reader.endRead()
-        if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) }
+        if let removedHash = flushWorker.handoff.takeCommit() { completeFlush(removedHash) }
         flushIfDue(isUrgent: false)
         mailbox.post(messages)
         messages.removeAll()
@@ -441,7 +441,7 @@ final class ApplyWorker: @unchecked Sendable {
         guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
         (bufferingSince, lastFlushAt) = (nil, now)
         headroom = FlushPolicy.headroom(deletedKeys: buffer.largeDeletionKeys, after: headroom)
-        flushWorker.submit(.write(buffer))
+        flushWorker.handoff.submit(buffer)
     }
 
     private func waitForFlush() {
@@ -449,21 +449,25 @@ final class ApplyWorker: @unchecked Sendable {
         let backlog = flushWaiters.isEmpty ? flushPolicy.backlog(age: age) : 1
         flushWorker.backlog.withLock { $0 = backlog }
         // Each commit wakes this thread, so the limit does not outlast its flush.
-        let awaitsFlush = stateMachine.isFlushing && !flushWorker.isDiskFull
+        let awaitsFlush = stateMachine.isFlushing && !flushWorker.isStalled
         pendingAllowed.store(awaitsFlush ? flushPolicy.pendingBytesAllowed : .max, ordering: .relaxed)
-        // On a full disk the loop rejects new writes, so the buffer hardly grows, and reads must continue.
-        while stateMachine.isFlushing, !flushWorker.isDiskFull, flushPolicy.blocksApply {
-            if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) } else { flushWorker.waitForCommit() }
+        // During a stall the loop rejects new writes, so the buffer hardly grows, and reads must continue.
+        while stateMachine.isFlushing, !flushWorker.isStalled, flushPolicy.blocksApply {
+            if let removedHash = flushWorker.handoff.takeCommit() {
+                completeFlush(removedHash)
+            } else {
+                flushWorker.handoff.waitForCommit()
+            }
         }
     }
 
     /// Flushes at shutdown if the disk has space, so that the next start need not apply anything again.
     private func flushAll() throws(StorageError) {
         while stateMachine.isFlushing || stateMachine.hasChanges {
-            if flushWorker.isDiskFull { return }
-            if let removedHash = flushWorker.takeCommit() { completeFlush(removedHash) }
+            if flushWorker.isStalled { return }
+            if let removedHash = flushWorker.handoff.takeCommit() { completeFlush(removedHash) }
             flushNow()
-            if stateMachine.isFlushing { flushWorker.waitForCommit() }
+            if stateMachine.isFlushing { flushWorker.handoff.waitForCommit() }
         }
     }
 
@@ -474,7 +478,7 @@ final class ApplyWorker: @unchecked Sendable {
 
     private func flushNow() {
         guard !stateMachine.isFlushing, let buffer = stateMachine.freeze() else { return }
-        flushWorker.submit(.write(buffer))
+        flushWorker.handoff.submit(buffer)
     }
 }
 

@@ -1,5 +1,4 @@
 import Background
-import DequeModule
 import Raft
 import ReplicaCore
 import StateStore
@@ -48,11 +47,8 @@ final class FlushWorker: @unchecked Sendable {
     private let mailbox: LoopMailbox
     private let logEvent: @Sendable (ReplicaLogEvent) -> Void
     private let fail: @Sendable (StorageError) -> Never
-    /// The result of `StateWriter.write` for each committed buffer that the apply thread has not collected yet.
-    private let committed = Mutex<Deque<StateHash>>([])
-    private let full = Mutex<Bool>(false)
-    /// Notified when `committed` grows or `full` is set.
-    private let flushEnded = Condition()
+    let handoff: FlushHandoff
+    let progress = DiskProgress()
     private let commitHook = Hook<Void>()
     /// Set at shutdown and before a snapshot swap, respectively. Either one ends the wait for space on a full disk.
     private let isShuttingDown = Atomic<Bool>(false)
@@ -96,6 +92,7 @@ final class FlushWorker: @unchecked Sendable {
         store: StateWriter, directory: String, historyEvents: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
+        handoff = FlushHandoff(to: inbox)
         self.store = store
         self.directory = directory
         self.historyEvents = historyEvents
@@ -118,8 +115,8 @@ final class FlushWorker: @unchecked Sendable {
     /// - Parameter compacted: A flushed compaction revision whose rows must be deleted first; 0 for none.
     func vacuum(after compacted: Int64, done: @escaping @Sendable () -> Void) {
         vacuumWaiters.add(compacted: compacted, done: done)
-        // Checked after adding, so that either this or `markStalled` completes the waiter.
-        if isDiskFull { vacuumWaiters.completeAll() } else { inbox.submit(.vacuum) }
+        // Checked after adding, so that either this or the stall completes the waiter.
+        if isStalled { vacuumWaiters.completeAll() } else { inbox.submit(.vacuum) }
     }
 
     /// Frees `value` on this thread unless it has a backlog, because values would pile up while it waits for disk space.
@@ -129,12 +126,6 @@ final class FlushWorker: @unchecked Sendable {
 
     /// `wake` is called after each commit.
     func onCommit(_ wake: @escaping @Sendable () -> Void) { commitHook.set { _ in wake() } }
-
-    /// Returns the result of `StateWriter.write` once for each committed buffer.
-    func takeCommit() -> StateHash? { committed.withLock { $0.popFirst() } }
-
-    /// Blocks until `takeCommit` has a result or flushing is stalled. A buffer must have been submitted.
-    func waitForCommit() { flushEnded.wait { committed.withLock { !$0.isEmpty } || isDiskFull } }
 
     /// The policy for a buffer of this size, given the free disk space and the recent flushes. Callable from any thread.
     func policy(changes: Int, bytes: Int) -> FlushPolicy {
@@ -154,6 +145,7 @@ final class FlushWorker: @unchecked Sendable {
     /// Requests the snapshot swap and waits until the new file is open. The caller must have closed its readers.
     func swapAndWait() {
         let swapped = Inbox<Void>()
+        handoff.discardBuffer()
         isSwapPending.store(true, ordering: .relaxed)
         interrupted.notifyAll()
         inbox.submit(.swap { swapped.wake() })
@@ -164,9 +156,9 @@ final class FlushWorker: @unchecked Sendable {
     var bytes: (total: Int, free: Int) { (total.load(ordering: .relaxed), free.load(ordering: .relaxed)) }
 
     /// Whether flushing is stalled, in which case callers must not wait for the flush in progress.
-    var isDiskFull: Bool { full.withLock { $0 } }
+    var isStalled: Bool { handoff.stall != nil }
 
-    func run() { WritePacer.run(backlog: { self.isBehind ? 1 : self.backlog.withLock { $0 } }, processItems) }
+    func run() { WritePacer.run(backlog: { self.isBehind ? 1 : self.backlog.withLock { $0 } }, { progress.run(processItems) }) }
 
     private var isBehind: Bool { mustAbandonWrite || !vacuumWaiters.isEmpty || isCompacting && compactionReport.isOvertaken }
 
@@ -217,7 +209,7 @@ final class FlushWorker: @unchecked Sendable {
         var remaining = waitMilliseconds ?? .max
         while true {
             let slice = min(remaining, WriteRetry.inspectionMilliseconds)
-            let items = inbox.takeAll(timeoutMilliseconds: slice)
+            let items = progress.whileIdle { inbox.takeAll(timeoutMilliseconds: slice) }
             remaining -= slice
             Allocator.maintain()
             let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
@@ -404,9 +396,9 @@ final class FlushWorker: @unchecked Sendable {
         }
         presence.withLock { $0 = FilePresence(database: path) }
         isCompacting = true
-        committed.withLock { $0.removeAll() }
+        handoff.discardCommits()
         isSwapPending.store(false, ordering: .relaxed)
-        if full.withLock({ exchange(&$0, with: false) }) { mailbox.post([.writeStalled(.state, nil)]) }
+        if handoff.setRetrying(false) { mailbox.post([.writeStalled(.state, nil)]) }
     }
 
     private func write(_ buffer: WriteBuffer) throws(StorageError) {
@@ -427,8 +419,7 @@ final class FlushWorker: @unchecked Sendable {
         // If the write was abandoned, the log still has the entries and the next start applies them again.
         guard isWritten else { return }
         if isLong { logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: WallClock.monotonic - begin)) }
-        committed.withLock { [removedHash] in $0.append(removedHash) }
-        flushEnded.notifyAll()
+        handoff.recordCommit(removedHash)
         commitHook.call(())
     }
 
@@ -441,7 +432,7 @@ final class FlushWorker: @unchecked Sendable {
                 try files.require()
                 try body()
                 if retry.reported != nil {
-                    full.withLock { $0 = false }
+                    handoff.setRetrying(false)
                     mailbox.post([.writeStalled(.state, nil)])
                 }
                 return true
@@ -463,7 +454,7 @@ final class FlushWorker: @unchecked Sendable {
                     try reclaimSpace()
                     try measureSpace(isBlocked: true)
                 }
-                interrupted.wait(deadline: WriteRetry.nextAttempt) { mustAbandonWrite }
+                progress.whileIdle { interrupted.wait(deadline: WriteRetry.nextAttempt) { mustAbandonWrite } }
             }
         }
     }
@@ -471,10 +462,15 @@ final class FlushWorker: @unchecked Sendable {
     private var mustAbandonWrite: Bool { isShuttingDown.load(ordering: .relaxed) || isSwapPending.load(ordering: .relaxed) }
 
     private func markStalled() {
-        full.withLock { $0 = true }
-        flushEnded.notifyAll()
+        handoff.setRetrying(true)
+        releaseWaitersIfStalled()
+    }
+
+    /// Callable from any thread.
+    func releaseWaitersIfStalled() {
+        guard let reason = handoff.stall else { return }
         vacuumWaiters.completeAll()
-        eraser.failClients(.diskFull)
+        eraser.failClients(reason)
     }
 
     /// Truncates the WAL, which also allows the log to be compacted.

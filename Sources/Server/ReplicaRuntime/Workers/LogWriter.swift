@@ -29,6 +29,7 @@ final class LogWriter: @unchecked Sendable {
     private let inbox = Inbox<Item>()
     private let store: LogStore
     let readerGuard: LongReaderGuard
+    let progress = DiskProgress()
     private let eraser: LogEraser
     /// The files that a commit goes to; checked before each one.
     private let dataFiles: FilePresence
@@ -100,7 +101,9 @@ final class LogWriter: @unchecked Sendable {
             var shouldContinue = true
             while shouldContinue {
                 let untilStep = isCompacting ? 1 + Int(pace.delay(at: WallClock.monotonic) / 1_000_000) : .max
-                let items = inbox.takeAll(timeoutMilliseconds: min(untilStep, WriteRetry.inspectionMilliseconds))
+                let items = progress.whileIdle {
+                    inbox.takeAll(timeoutMilliseconds: min(untilStep, WriteRetry.inspectionMilliseconds))
+                }
                 shouldContinue = try process(items)
                 if shouldContinue { shouldContinue = try maintain() }
             }
@@ -291,7 +294,7 @@ final class LogWriter: @unchecked Sendable {
     /// Retries `body` while the disk is full or the write is stalled for another transient reason.
     ///
     /// The data has already been proposed and must be written next; the loop rejects new writes meanwhile. Returns false if the
-    /// thread must end instead. No client has been acknowledged, so nothing is lost.
+    /// thread must end instead. No quorum has counted on these writes, so nothing is lost.
     private func retryingWhileStalled(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
         var retry = WriteRetry()
         while true {
@@ -302,14 +305,20 @@ final class LogWriter: @unchecked Sendable {
                 return true
             } catch {
                 guard let reason = error.writeStall else { throw error }
-                if isStopping.load(ordering: .relaxed) { return false }
+                if isStopping.load(ordering: .relaxed) {
+                    // The last flush must not wait for entries that this thread will never write.
+                    mailbox.post([.writeStalled(.log, reason)])
+                    return false
+                }
                 if reason == .removed { try store.rescueWAL() }
                 if retry.recordFailure(reason) {
                     mailbox.post([.writeStalled(.log, reason)])
                     if reason == .locked { readerGuard.reportLockHolder() }
                 }
                 if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
-                stopRequested.wait(deadline: WriteRetry.nextAttempt) { isStopping.load(ordering: .relaxed) }
+                progress.whileIdle {
+                    stopRequested.wait(deadline: WriteRetry.nextAttempt) { isStopping.load(ordering: .relaxed) }
+                }
             }
         }
     }

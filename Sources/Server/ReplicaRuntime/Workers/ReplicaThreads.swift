@@ -49,7 +49,7 @@ final class ReplicaThreads: Sendable {
             logEvent: logEvent, fail: fail)
         flushThread = WorkerThread(name: "flush") { flushWorker.run() }
         applyThread = WorkerThread(name: "apply") { applyWorker.run() }
-        logThread = WorkerThread(name: "log") { log.run() }
+        logThread = WorkerThread(name: "log") { log.progress.run(log.run) }
         let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)
         WorkerThread(name: "fetch") { fetcher.run() }.detach()
         archiveWorker = opened.archiveWorker

@@ -16,6 +16,8 @@ extension ServerConfiguration {
         if tokenSeconds > 0 { settings.tokenSeconds = tokenSeconds }
         settings.maxPendingProposals = limits.maxPendingProposals
         settings.maxPendingProposalBytes = min(memory.proposalBytes, settings.machineSettings.maxForwardBytes)
+        settings.machineSettings.maxUncommittedBytes = settings.maxPendingProposalBytes
+        settings.machineSettings.maxInflightBytes = min(memory.proposalBytes, settings.machineSettings.maxInflightBytes)
         (settings.maxResponseBytes, settings.maxWatchRevisionBytes) = (memory.writeBytes, memory.writeBytes)
         (settings.machineSettings.maxCacheBytes, settings.v2CacheBytes) = (memory.entryCacheBytes, memory.v2CacheBytes)
         settings.heartbeatMilliseconds = UInt64(clamping: heartbeatMilliseconds)

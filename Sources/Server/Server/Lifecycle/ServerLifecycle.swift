@@ -448,7 +448,6 @@ final class ServerLifecycle: @unchecked Sendable {
         }
         api.loopTurns = loopTurns
         api.scrubber = scrubber
-        api.hasCorruptFiles = { [path = CorruptionMarker(in: directory).keptPath] in FileOperations.exists(path) }
         api.setLogLevel = { LogThreshold.set(named: $0) }
         if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer) }
         if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }

@@ -175,7 +175,15 @@ final class ReplicaLog: Sendable {
                 + "Otherwise put the file back, or read the keys from this process before it ends"
             storage.error(
                 "\(directory), or a file in it, was removed while the server runs, or replaced: writes are rejected. \(advice)")
-        case .diskWritable: storage.notice("disk space is available again: writes are accepted")
+        case .diskHangs(let file):
+            let name = file == .log ? "log.db" : "tree.db"
+            let advice = "check the device, and whether its file system is frozen"
+            storage.error("the disk of \(name) does not answer: writes are rejected until it does; \(advice)")
+        case .lagging:
+            storage.error("this member lags far behind the others, and sends its clients there; check its disk, CPU and network")
+        case .unheard:
+            storage.error("the leader does not hear this member, which sends its clients away; check the network between them")
+        case .recovered: storage.notice("this member has recovered: writes are accepted")
         }
     }
 

@@ -22,10 +22,11 @@ final class MaintenanceService {
             message.downgradeInfo = Etcdserverpb_DowngradeInfo()
         }
         (message.dbSize, message.dbSizeInUse) = (Int64(clamping: bytes.total), Int64(clamping: bytes.inUse))
-        (message.leader, message.raftTerm) = (status.leader, status.term)
+        (message.leader, message.raftTerm) = (status.leader, status.appliedTerm)
         (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
         message.isLearner = context.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
         if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
+        if let fault = status.fault { message.errors.append(V3Error(fault).message) }
         message.errors += context.reportedAlarms.map {
             "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") "
         }

@@ -159,7 +159,7 @@ final class SnapshotCall: RequestStream {
     private func end() {
         task?.cancel()
         task = nil
-        source?.close()
+        if let source { BackgroundPool.member.submit(run: source.close) }
         source = nil
         copy?.done()
         copy = nil

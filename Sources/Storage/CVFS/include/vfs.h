@@ -32,6 +32,17 @@ struct etclite_pacer {
 /* The calling thread's pacer. While `pause` is set, each slice that the thread writes to a file is synced and followed by a call. */
 struct etclite_pacer *etclite_thread_pacer(void);
 
+/* --- Progress (vfs.c). --- */
+
+struct etclite_progress {
+    /* `sync_nanoseconds` is the duration of a sync, and -1 for any other call. */
+    void (*report)(void *context, long long sync_nanoseconds);
+    void *context;
+};
+
+/* The calling thread's observer. While `report` is set, it is called for each read, write and sync of the thread. */
+struct etclite_progress *etclite_thread_progress(void);
+
 /* --- Observing the main file (vfs.c). --- */
 
 struct etclite_stored_file;

@@ -155,6 +155,7 @@ package enum FileOperations {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw .failed("cannot open \(path): \(errorText(errno))") }
         defer { close(descriptor) }
+        ThreadProgress.recordStep()
         if fsync(descriptor) == 0 { return }
         let code = errno
         if !isStrict, [EINVAL, ENOTSUP, ENOSYS].contains(code), isDirectory(path) { return }
@@ -179,3 +180,6 @@ package enum FileOperations {
     /// The suffix that SQLite appends to the path of a database for each of its files.
     package static let databaseSuffixes = ["", "-wal", "-shm", "-journal"]
 }
+
+/// An alias for the runtime, which does not import `SQLite`.
+package typealias DiskProgress = ThreadProgress

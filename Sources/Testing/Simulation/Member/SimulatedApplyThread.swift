@@ -57,6 +57,11 @@ final class SimulatedApplyThread: StateQueue {
     var pendingBytesAllowed: Int { .max }
     var storeBytes: (total: UInt64, inUse: UInt64) { (0, 0) }
 
+    func allowFlush(upTo index: Index) { flushThread.allowFlush(upTo: index) }
+    /// This thread never waits for a flush.
+    func setFlushStall(_ reason: Unavailable?) {}
+    func sampleStateDisk() -> DiskSample { DiskSample(isBlocked: flushThread.isBlocked) }
+
     func apply(_ entries: [LogEntry]) {
         logThread.checkDispatch(entries)
         queuedEntries += entries.count

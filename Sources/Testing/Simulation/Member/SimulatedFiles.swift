@@ -22,7 +22,7 @@ final class SimulatedFiles: ReplicaFiles {
     var maxSnapshotBytes: UInt64? { nil }
 
     func recordDivergence() { loop.host.isDiverged = true }
-    func ensureBallastFile() {}
+    func refresh(createsBallast: Bool) {}
     var archiveReports: [ArchiveReport] { mailbox?.outgoing ?? [] }
     func passToArchiver(_ report: StateReport, from member: MemberID) { mailbox?.receive(report, from: member) }
     func suspendArchiving(_ isSuspended: Bool) {}

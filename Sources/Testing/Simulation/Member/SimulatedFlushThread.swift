@@ -8,13 +8,23 @@ import StorageFiles
 final class SimulatedFlushThread {
     private let loop: SimulatedLoop
     private var buffer: WriteBuffer?
+    private var gate = FlushGate()
+    private let logThread: SimulatedLogThread
+    private(set) var isBlocked = false
     private var isScheduled = false
     private var wantsCheckpoint = false
     /// The indexes up to which the replica waits for a flush, in order.
     private var awaited: [Index] = []
     private(set) var isDiskFull = false
 
-    init(_ loop: SimulatedLoop) { self.loop = loop }
+    init(_ loop: SimulatedLoop, _ logThread: SimulatedLogThread) {
+        self.loop = loop
+        self.logThread = logThread
+    }
+
+    func allowFlush(upTo index: Index) {
+        gate.open(upTo: loop.world.settings.plantedBug == .flushAheadOfLog ? Index(.max) : index)
+    }
 
     func requestFlush(upTo index: Index) {
         awaited.append(index)
@@ -28,6 +38,7 @@ final class SimulatedFlushThread {
 
     /// Called when a snapshot replaces the state.
     func discardBuffer() {
+        gate.discard()
         buffer = nil
         report(isDiskFull: false)
     }
@@ -42,6 +53,8 @@ final class SimulatedFlushThread {
 
     private func step(_ machine: StateMachine, _ writer: StateWriter, _ archiver: SimulatedArchiver?) throws(StorageError) {
         isScheduled = false
+        isBlocked = loop.host.hungFiles.contains(.state)
+        guard !isBlocked else { return schedule(after: 100_000) }
         do {
             try flush(machine, writer, archiver)
             try maintain(writer)
@@ -51,12 +64,14 @@ final class SimulatedFlushThread {
             if buffer != nil { report(isDiskFull: true) }
             schedule(after: 250_000)
         } catch { throw error }
-        if machine.hasChanges { schedule(after: 200_000) }
+        if machine.hasChanges || machine.isFlushing { schedule(after: 200_000) }
     }
 
     private func flush(_ machine: StateMachine, _ writer: StateWriter, _ archiver: SimulatedArchiver?) throws(StorageError) {
-        if buffer == nil { buffer = machine.freeze() }
+        if let frozen = machine.freeze() { gate.add(frozen) }
+        if buffer == nil { buffer = gate.take() }
         if let buffer {
+            logThread.checkFlush(upTo: buffer.state.applied.index)
             let removedHash = if let archiver { try archiver.write(buffer, to: writer) } else { try writer.write(buffer) }
             discardBuffer()
             _ = machine.completeFlush(removedHash: removedHash)

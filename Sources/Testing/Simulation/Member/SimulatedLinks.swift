@@ -8,6 +8,12 @@ import ReplicaCore
 ///
 /// Unlike the real ones, they stay open when the peer is removed from the cluster, so Raft must cope with its messages.
 final class SimulatedLinks: PeerNetwork {
+    /// A clock reading, with the simulated time at which it was taken.
+    typealias TimeMessage = (reading: ClockReading, sent: UInt64)
+
+    /// It travels with each message, because a real connection delivers it ahead of all later ones.
+    private(set) var lastTime: TimeMessage?
+    private var timesReceived: [MemberID: UInt64] = [:]
     private let loop: SimulatedLoop
     /// The simulated time of each accepted handshake.
     private var connectedAt: [MemberID: UInt64] = [:]
@@ -62,6 +68,8 @@ final class SimulatedLinks: PeerNetwork {
     func send(_ message: PeerMessage) {
         guard let member = world.running(loop.process) else { return }
         checkDurability(of: message, member.log)
+        if case .health = message, world.settings.plantedBug == .unnoticedHang { return }
+        if lastTime.map({ world.now >= $0.sent + 1_000_000 }) ?? true { broadcastTime() }
         world.send(message, from: member)
     }
 
@@ -69,7 +77,13 @@ final class SimulatedLinks: PeerNetwork {
 
     func broadcastTime() {
         guard let time = world.running(loop.process)?.replica.peers.clockReading else { return }
-        for peer in peers { signal(peer) { [id = loop.id] in $0.replica.peers.handleClockReading(time, from: id) } }
+        lastTime = (time, max(world.now, (lastTime?.sent ?? 0) + 1))
+    }
+
+    func receive(_ time: TimeMessage, from peer: MemberID, by replica: Replica) {
+        guard time.sent > timesReceived[peer] ?? 0 else { return }
+        timesReceived[peer] = time.sent
+        replica.peers.handleClockReading(time.reading, from: peer)
     }
 
     func broadcastDiskSpaceAvailable() {

@@ -27,6 +27,12 @@ final class SimulatedLogThread: LogQueue {
     /// The entries that are written and not yet dispatched.
     private var recent: [Index: LogEntry] = [:]
     private(set) var isDiskFull = false
+    /// The entries that are dispatched and not yet written.
+    private var ahead: [Index: LogEntry] = [:]
+    /// The simulated times at which the batch began and the disk was last sampled, and the duration of the last batch.
+    private var batchStart: UInt64 = 0
+    private var lastSample: UInt64 = 0
+    private var lastDuration: UInt64 = 0
 
     private var world: World { loop.world }
     private var last: Index { Index(terms.start.value + UInt64(terms.list.count)) }
@@ -45,6 +51,12 @@ final class SimulatedLogThread: LogQueue {
     func recordCommitIndex(_ index: Index) { committed = index }
     func compact(upTo index: Index) { submit(.compact(index)) }
     func install(_ snapshot: SnapshotCopy) { submit(.install(path: snapshot.path)) }
+
+    func sampleLogDisk() -> DiskSample {
+        defer { lastSample = world.now }
+        let isBlocked = !batch.isEmpty && batchStart < lastSample && world.settings.plantedBug != .unnoticedHang
+        return DiskSample(isBlocked: isBlocked, lastSyncNanoseconds: Int64(lastDuration) * 1000)
+    }
 
     func fetch(_ message: Message) {
         guard case .append(_, let entries, _) = message.body else { return }
@@ -66,6 +78,7 @@ final class SimulatedLogThread: LogQueue {
     private func startBatch() {
         guard batch.isEmpty, !queue.isEmpty else { return }
         isBatchWritten = false
+        batchStart = world.now
         // Take all queued work up to the first item that is not a write.
         let count = queue.firstIndex { if case .persist = $0 { false } else { true } } ?? queue.count
         batch = Array(queue.prefix(max(count, 1)))
@@ -86,6 +99,8 @@ final class SimulatedLogThread: LogQueue {
     }
 
     private func step(_ member: SimulatedMember) throws(StorageError) {
+        guard !loop.host.hungFiles.contains(.log) else { return scheduleStep(after: 100_000) }
+        lastDuration = world.now - exchange(&batchStart, with: world.now)
         do { try writeBatch(member.log) } catch .diskFull {
             // The real log thread also retries until there is space.
             try reclaimSpace(member)
@@ -140,7 +155,7 @@ final class SimulatedLogThread: LogQueue {
         for entry in change.entries {
             world.checks.wrote(entry, after: terms.list.last ?? compactedTerm, by: loop.id)
             terms.list.append(entry.term)
-            recent[entry.index] = entry
+            if ahead[entry.index] == entry { ahead[entry.index] = nil } else { recent[entry.index] = entry }
         }
     }
 
@@ -180,6 +195,7 @@ final class SimulatedLogThread: LogQueue {
         try SnapshotInstall.stage(path, in: member.directory)
         try member.log.beginInstall(at: manifest.link, stateHash: manifest.stateHash)
         recent = [:]
+        ahead = [:]
         terms = (manifest.applied.index, [])
         member.applyThread.install(manifest.applied)
     }
@@ -192,13 +208,19 @@ final class SimulatedLogThread: LogQueue {
         return position.index <= last && terms.list[Int(position.index.value - terms.start.value) - 1] == position.term
     }
 
+    /// Checks that the log has all the entries up to `index`, as they were applied.
+    func checkFlush(upTo index: Index) {
+        guard let missing = ahead.keys.min(), missing <= index else { return }
+        world.checks.report("flushed <= durable", "\(loop.id) flushes up to \(index), but its log lacks entry \(missing)")
+    }
+
     /// Checks that the entries which the replica passes to the apply thread, usually from memory, are the ones on disk.
     func checkDispatch(_ entries: [LogEntry]) {
         for entry in entries {
-            if entry.index > last {
-                world.checks.report(
-                    "applied <= durable",
-                    "\(loop.id) was asked to apply \(entry.index), but its log is durable only up to \(last)")
+            guard holds(entry.position) else {
+                world.count("entries applied ahead of the log")
+                ahead[entry.index] = entry
+                continue
             }
             if let written = recent.removeValue(forKey: entry.index), written != entry {
                 world.checks.report("dispatch", "entry \(entry.index) of \(loop.id) differs between memory and disk")

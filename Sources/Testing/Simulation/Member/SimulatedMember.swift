@@ -39,6 +39,8 @@ final class SimulatedMember {
     /// The states that snapshots are about to be read from, by their numbers.
     var frozenStates: [Int: FrozenState] = [:]
     var pausedUntil: UInt64 = 0
+    private let startTime: UInt64
+    private var steps = 0
     private var committedSeen: Index = 0
     /// The number of different milliseconds in a row at which the machine's deadline had passed, and the last of them.
     private var overdue: (count: Int, at: UInt64) = (0, 0)
@@ -53,6 +55,7 @@ final class SimulatedMember {
 
     init(_ stores: OpenedMember, on loop: SimulatedLoop) throws(StorageError) {
         self.loop = loop
+        startTime = loop.world.now
         log = stores.log
         logReader = try LogReader(stores.directory.log)
         stateWriter = stores.stateWriter
@@ -64,7 +67,7 @@ final class SimulatedMember {
         files = SimulatedFiles(loop, archiver?.mailbox)
         links = SimulatedLinks(loop)
         logThread = SimulatedLogThread(loop, stores.termRuns, files)
-        flushThread = SimulatedFlushThread(loop)
+        flushThread = SimulatedFlushThread(loop, logThread)
         applyThread = SimulatedApplyThread(loop, logThread, flushThread)
         let host = ReplicaHost(
             run: loop.world.random.next(), timers: loop, log: logThread, state: applyThread, files: files, network: links,
@@ -113,20 +116,23 @@ final class SimulatedMember {
         loop.endTick()
         var machine = machine
         observe(&machine)
+        // A broken invariant lasts, and a check costs more than most steps.
+        steps += 1
+        if steps % 16 == 0, let invariant = replica.brokenInvariant { world.checks.report("invariant", "\(id): \(invariant)") }
     }
 
     /// Takes the machine as `inout`, so that it can be inspected without further copies.
     private func observe(_ machine: inout ReplicaMachine) {
         (role, term) = (machine.core.role, machine.core.term)
-        let (applied, committed, durable) = (machine.core.applied, machine.core.committed, machine.core.durable)
+        let (applied, committed) = (machine.core.applied, machine.core.commit)
         if committed > committedSeen {
             committedSeen = committed
             if let term = machine.core.term(at: committed) {
                 world.checks.committed(LogPosition(index: committed, term: term), seenIn: self.term)
             }
         }
-        if committed > durable || applied > committed {
-            world.checks.report("applied <= committed <= durable", "\(id): \(applied), \(committed), \(durable)")
+        if applied > committed {
+            world.checks.report("applied <= committed", "\(id): \(applied), \(committed)")
         }
         // A deadline that stays in the past means that the timer is lost, or that the event loop spins.
         let now = UInt64(loop.monotonic) / 1_000_000
@@ -143,8 +149,15 @@ final class SimulatedMember {
         case .becameLeader(_, let term):
             let core = machine.core
             world.count("elections")
+            world.checks.ttls.elected(processStart: startTime)
             world.traceEvent("\(id) leads in term \(term)")
             world.checks.led(id, in: term, compacted: core.log.compacted.index) { core.term(at: $0) }
+        case .diskHangs, .lagging, .unheard:
+            world.count("members found sick")
+            world.traceEvent("\(id) is sick: \(event)")
+            if world.faults.total == 0, !world.isCalm, world.settings.guaranteesProgress, world.settings.plantedBug == nil {
+                world.checks.report("false alarm", "\(id): \(event)")
+            }
         case .comparison(let finding, _): check(finding)
         default: break
         }

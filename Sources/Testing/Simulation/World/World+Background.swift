@@ -8,6 +8,7 @@ extension World {
         for _ in 0..<settings.v3Watchers { background.append(V3WatchClient(self, random.fork())) }
         for _ in 0..<settings.v2Watchers { background.append(V2WatchClient(self, random.fork())) }
         for _ in 0..<settings.leaseHolders { background.append(LeaseClient(self, random.fork())) }
+        for number in 0..<settings.ttlWriters { background.append(TTLClient(self, number, random.fork())) }
         for client in background { schedule(after: random.below(2_000_000), .background(client)) }
     }
 
@@ -30,6 +31,12 @@ extension World {
         lastObserved = entry.index
         switch outcome {
         case .event(let event): checks.v2Events.applied(event)
+        case .expired(let events):
+            for event in events {
+                count("v2 keys expired")
+                checks.v2Events.applied(event)
+                checks.check { () throws(Violation) in try checks.ttls.expired(event.path, at: now) }
+            }
         case .mvcc(.success(.granted(let lease, let seconds)), _, _):
             count("leases granted")
             traceEvent("lease \(lease) is granted for \(seconds) s at index \(entry.index)")

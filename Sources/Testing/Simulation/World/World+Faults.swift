@@ -29,7 +29,8 @@ extension World {
         switch kind {
         case .kill, .crash, .crashAll, .pause: stop(kind, victim)
         case .silentDeath: dieSilently(victim)
-        case .crashInWrite, .slowDisk, .fullDisk, .failedWrite, .lostDisk, .flippedBit: return injectDiskFault(kind, victim)
+        case .crashInWrite, .slowDisk, .hungDisk, .fullDisk, .failedWrite, .lostDisk, .flippedBit:
+            return injectDiskFault(kind, victim)
         case .partitionHalves, .partitionOneWay, .partitionRing, .leaderAlone, .linkLost, .lossyNetwork:
             return injectNetworkFault(kind, victim)
         case .clockJump:
@@ -110,6 +111,9 @@ extension World {
         case .slowDisk:
             hosts[slot].isSlow = true
             schedule(after: faults.random.within(1_000_000...30_000_000), .heal(kind, id))
+        case .hungDisk:
+            hosts[slot].hungFiles = faults.random.pick([[.log], [.state], [.log, .state]])
+            schedule(after: faults.random.skewed(500_000...90_000_000), .heal(kind, id))
         case .fullDisk:
             fillDisk(id, for: faults.random.within(1_000_000...30_000_000), kind)
             beginElectionStormCheck()
@@ -196,6 +200,7 @@ extension World {
     func heal(_ kind: FaultKind, _ id: MemberID) {
         switch kind {
         case .slowDisk: hosts[hostIndex(of: id)].isSlow = false
+        case .hungDisk: hosts[hostIndex(of: id)].hungFiles = []
         case .fullDisk, .fullLeader, .allFull: freeDisk(id)
         case .lossyNetwork: network.extraLossPercent = 0
         case .interruptedSnapshots: faults.interruptsSnapshots = false

@@ -37,7 +37,9 @@ extension World {
     /// Whether full disks are the only fault, and the settings are fast enough that elections and writes complete quickly.
     private var isOtherwiseHealthy: Bool {
         settings.isBenign && settings.members > 2 && network.extraLossPercent == 0 && !network.isAnythingBlocked
-            && hosts.allSatisfy { $0.isGone || ($0.member.map { $0.pausedUntil <= now } ?? false) && !$0.isSlow }
+            && hosts.allSatisfy {
+                $0.isGone || ($0.member.map { $0.pausedUntil <= now } ?? false) && !$0.isSlow && $0.hungFiles.isEmpty
+            }
     }
 
     func checkFullLeader(_ id: MemberID, faultsBefore: Int, _ moment: FullLeaderMoment) {

@@ -63,7 +63,7 @@ extension World {
         guard isKnown(id) else { return false }
         let host = hosts[hostIndex(of: id)]
         guard let member = host.member else { return false }
-        return member.pausedUntil <= now && !host.isFull && !host.isSlow && !host.isUnreliable
+        return member.pausedUntil <= now && !host.isFull && !host.isSlow && host.hungFiles.isEmpty && !host.isUnreliable
     }
 
     /// Proposes a write that no client waits for.

@@ -23,7 +23,7 @@ package struct Outcome: Sendable {
 
 extension World {
     /// Runs one seed: a safety phase in which faults are injected and no property may be violated, then a calm phase without
-    /// faults in which the cluster must recover.
+    /// faults in which the cluster must recover, and then the lasting faults.
     package static func run(
         seed: UInt64, settings: SimulationSettings? = nil, tracesMessages: Bool = false, trace: ((String) -> Void)? = nil
     ) -> Outcome {
@@ -45,18 +45,10 @@ extension World {
         if settings.quiet != nil { schedule(after: faults.random.within(settings.busy), .quiet(.begin)) }
         while checks.isPassing, now < settings.safetyPhase { advance() }
         if checks.isPassing { beginCalmPhase() }
-        let end = settings.safetyPhase + settings.livenessPhase
-        var hasRecovered = false
-        var nextCheck = now + 1_000_000
-        while checks.isPassing, !hasRecovered, now < end {
-            advance()
-            guard now >= nextCheck else { continue }
-            nextCheck = now + 500_000
-            hasRecovered = isFullyRecovered() && areBackgroundClientsDone
-        }
-        if checks.isPassing, !hasRecovered {
-            if isFullyRecovered() { reportUnfinishedBackgroundWork() }
-            checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
+        awaitRecovery()
+        for fault in settings.lastingFaults where checks.isPassing {
+            LivenessTrial(self)?.run(fault)
+            awaitRecovery()
         }
         if checks.isPassing { checks.checkFinalState() }
         if checks.isPassing { checkStates() }
@@ -81,6 +73,24 @@ extension World {
         return outcome
     }
 
+    private func awaitRecovery() {
+        let end = now + settings.livenessPhase
+        advance(by: 500_000)
+        while checks.isPassing, now < end {
+            advance(by: 500_000)
+            if isFullyRecovered(), areBackgroundClientsDone { return }
+        }
+        guard checks.isPassing else { return }
+        if isFullyRecovered() { reportUnfinishedBackgroundWork() }
+        checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
+    }
+
+    /// Runs the events of at least this many microseconds.
+    func advance(by microseconds: UInt64) {
+        let end = now + microseconds
+        while checks.isPassing, now < end { advance() }
+    }
+
     private func advance() {
         guard let event = time.advance() else { return checks.report("simulation", "the event queue is empty") }
         execute(event)
@@ -90,9 +100,9 @@ extension World {
 
     private func execute(_ event: SimulationEvent) {
         switch event {
-        case .deliver(let message, let from):
+        case .deliver(let message, let from, let time):
             messagesInFlight -= 1
-            deliver(message, from: from, event)
+            deliver(message, from: from, after: time, event)
         case .step(let process, let body): inProcess(process, event, body)
         case .snapshotArrives(let transfer): deliverSnapshot(transfer, event)
         case .background(let client): act(client)
@@ -121,13 +131,17 @@ extension World {
         step(process, body)
     }
 
-    private func deliver(_ message: PeerMessage, from: MemberID, _ event: SimulationEvent) {
+    private func deliver(
+        _ message: PeerMessage, from: MemberID, after time: SimulatedLinks.TimeMessage?, _ event: SimulationEvent
+    ) {
         guard let member = hosts[hostIndex(of: message.to)].member, !network.isBlocked(from: from, to: message.to) else { return }
         checks.addToDigest(8, now, message.to.value)
         if tracesMessages { traceEvent("\(from) > \(message.to): \(World.summary(message))") }
         if member.pausedUntil > now { messagesInFlight += 1 }
         inProcess(member.process, event) { member in
-            if member.links.accept(from, by: member.replica) { member.replica.peers.receive([message]) }
+            guard member.links.accept(from, by: member.replica) else { return }
+            if let time { member.links.receive(time, from: from, by: member.replica) }
+            member.replica.peers.receive([message])
         }
     }
 
@@ -143,6 +157,7 @@ extension World {
         case .forward(_, _, let term, let number, let payloads):
             return "term \(term) forward \(number), \(payloads.count) payloads"
         case .forwarded(_, _, let term, let number): return "term \(term) forwarded \(number)"
+        case .health(_, _, let report): return "\(report)"
         case .denied, .leaseRequest, .leaseResponse: return "runtime message"
         }
     }
@@ -183,6 +198,7 @@ extension World {
             disk.fail(host.volume, .sync, afterCalls: 0)
             hosts[slot].isSlow = false
             hosts[slot].isFull = false
+            hosts[slot].hungFiles = []
             if host.member == nil, host.incarnation > 0 { restart(host.id, after: 1_000) }
         }
     }
@@ -198,7 +214,9 @@ extension World {
         guard servedInCalm >= 10, !hosts.contains(where: { $0.reference != nil && isMember($0.id) }) else { return false }
         let core = leader.machine.core
         for voter in core.configuration.voters {
-            guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index else {
+            guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index,
+                member.replica.statistics.status.fault == nil
+            else {
                 return false
             }
         }

@@ -70,6 +70,7 @@ package final class World {
         faults = Faults(settings, random.fork())
         self.random = random
         checks.leases = LeaseSafety(fastestClock: UInt64(1000 + max(0, settings.clockSkews.max() ?? 0)))
+        checks.ttls = TTLSafety(maxSkew: settings.clockSkews.map(\.magnitude).max() ?? 0)
     }
 
     /// Whether the seed produces a run of hours, with quiet periods between its faults.
@@ -147,7 +148,7 @@ package final class World {
         guard isKnown(message.to) else { return }
         for delay in network.delays(from: member.id, to: message.to, bytes: bulkBytes(message), at: now) {
             messagesInFlight += 1
-            schedule(after: delay, .deliver(message, from: member.id))
+            schedule(after: delay, .deliver(message, from: member.id, after: member.links.lastTime))
         }
         if messagesInFlight > World.maxMessagesInFlight {
             checks.report("message storm", "\(messagesInFlight) messages are in flight at once")
@@ -160,7 +161,7 @@ package final class World {
         switch message {
         case .raft(let raft, _):
             guard case .append = raft.body else { return 0 }
-        case .stateReport: return 0
+        case .stateReport, .health: return 0
         case .forward: break
         case .forwarded, .denied, .leaseRequest, .leaseResponse: return 0
         }
@@ -180,6 +181,8 @@ final class SimulatedHost {
     var wallClockOffset: Int64 = 0
     var isSlow = false
     var isFull = false
+    /// The files to which no write returns.
+    var hungFiles: [WrittenFile] = []
     /// Whether its process must not be started, because its disk is lost or it has left the cluster.
     var isGone = false
     /// Whether a start is scheduled.

@@ -107,7 +107,7 @@ extension FlushWorker {
     func erase(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
         eraser.add(isClient: isClient, done: done)
         // Checked after adding, so that either this or the stall itself fails the request.
-        if isDiskFull { eraser.failClients(.diskFull) }
+        releaseWaitersIfStalled()
         submit(.vacuum)
     }
 }

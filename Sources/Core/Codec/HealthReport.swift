@@ -1,0 +1,38 @@
+import Raft
+
+/// The message by which members learn whether another one could do their job better. Each sends it to all four times a second.
+package struct HealthReport: Equatable, Sendable {
+    /// False while the sender has a fault or is quarantined.
+    package var isServing = true
+    /// Whether the receiver's reports reach the sender.
+    package var hearsReceiver = true
+    package var commit: Index = 0
+    /// The duration of the last sync of `log.db`, or of the present wait for its disk if that is longer.
+    package var logMilliseconds: UInt32 = 0
+    /// The same for `tree.db`.
+    package var stateMilliseconds: UInt32 = 0
+    /// The time for which the sender has known of a committed entry that it has not both synced and applied.
+    package var lagMilliseconds: UInt32 = 0
+
+    package init() {}
+
+    init?(from reader: inout ByteReader) {
+        func readDuration() -> UInt32? { reader.readVarint().flatMap { UInt32(exactly: $0) } }
+        guard let flags = reader.readByte(), flags < 4, let index = reader.readVarint(), let log = readDuration(),
+            let state = readDuration(), let lag = readDuration()
+        else { return nil }
+        isServing = flags & 1 != 0
+        hearsReceiver = flags & 2 != 0
+        commit = Index(index)
+        logMilliseconds = log
+        stateMilliseconds = state
+        lagMilliseconds = lag
+    }
+
+    /// Writes a byte with the two flags, then the numbers as varints.
+    func write(to writer: inout ByteWriter) {
+        writer.write(UInt8(isServing ? 1 : 0) | (hearsReceiver ? 2 : 0))
+        writer.writeVarint(commit.value)
+        for duration in [logMilliseconds, stateMilliseconds, lagMilliseconds] { writer.writeVarint(UInt64(duration)) }
+    }
+}

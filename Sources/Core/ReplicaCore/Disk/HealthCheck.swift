@@ -1,0 +1,138 @@
+import Codec
+import DequeModule
+import Raft
+
+/// Finds the faults that no error reports: a disk that hangs, a lag behind the cluster, and a leader that does not hear this member.
+///
+/// A member is compared with the other voters, so that none is singled out when all are slow. Times are milliseconds for which the
+/// process has run; its own pause is no evidence against a disk or a peer. See "A sick member" in docs/architecture/raft.md.
+struct HealthCheck {
+    enum DiskFinding {
+        case responsive
+        /// It has not answered for a request timeout, but too few others are known to do better.
+        case hanging
+        /// It hangs, and the disks of the others do not.
+        case hangingAlone
+    }
+
+    struct Findings: Equatable {
+        var log = DiskFinding.responsive
+        var state = DiskFinding.responsive
+        var isLagging = false
+        var isUnheard = false
+
+        /// Whether the others do better than this member.
+        var isOutlier: Bool { log == .hangingAlone || state == .hangingAlone || isLagging || isUnheard }
+    }
+
+    /// This member at one tick.
+    struct Observation {
+        var log = DiskSample()
+        var state = DiskSample()
+        var commit: Index = 0
+        /// The last entry that is both durable and applied.
+        var completed: Index = 0
+        var leader = MemberID.none
+    }
+
+    private struct Disk {
+        private(set) var wait: Int64 = 0
+        /// As in `HealthReport`.
+        private(set) var delay: UInt32 = 0
+
+        mutating func update(_ sample: DiskSample, after elapsed: Int64) {
+            wait = sample.isBlocked ? wait + elapsed : 0
+            delay = UInt32(clamping: max(wait, sample.lastSyncNanoseconds / 1_000_000))
+        }
+    }
+
+    private var now: Int64 = 0
+    private var log = Disk()
+    private var state = Disk()
+    private var commit: Index = 0
+    /// The commit index at each recent tick, until it is completed.
+    private var backlog = Deque<(commit: Index, time: Int64)>()
+    private var lastHeardByLeader: Int64 = 0
+    private var peers: [(id: MemberID, report: HealthReport, time: Int64)] = []
+    /// The election timeout, but at least a second: pauses below that are common on sound hosts.
+    private let timeout: Int64
+    private let requestTimeout: Int64
+
+    /// One call is compared with one call of the others.
+    private static let waitFactor: Int64 = 4
+    /// An entry may wait for the commit before it, the syncs of a checkpoint, and its own commit.
+    private static let lagFactor: Int64 = 8
+    /// Two ticks. A longer interval is a pause of the process.
+    private static let maxInterval: Int64 = 500
+    /// Over 15 minutes of ticks, which exceeds every limit.
+    private static let maxBacklog = 4096
+
+    init(_ configuration: ReplicaConfiguration) {
+        timeout = max(Int64(clamping: configuration.electionMilliseconds), 1000)
+        requestTimeout = configuration.requestTimeoutNanoseconds / 1_000_000
+    }
+
+    private var lag: Int64 { now - (backlog.first?.time ?? now) }
+
+    mutating func receive(_ report: HealthReport, from member: MemberID) {
+        peers.removeAll { $0.id == member }
+        peers.append((member, report, now))
+    }
+
+    mutating func observe(_ observed: Observation, after interval: Int64) {
+        let elapsed = min(interval, Self.maxInterval)
+        now += elapsed
+        log.update(observed.log, after: elapsed)
+        state.update(observed.state, after: elapsed)
+        peers.removeAll { [oldest = now - 2 * timeout] in $0.time < oldest }
+        let leader = peers.first { $0.id == observed.leader }?.report
+        if leader?.hearsReceiver != false { lastHeardByLeader = now }
+
+        commit = observed.commit
+        // A lost leader's commit index is forgotten. This member may be the only one that can succeed it.
+        let target = max(commit, leader?.commit ?? 0)
+        backlog.append((target, now))
+        while let first = backlog.first, min(first.commit, target) <= observed.completed || backlog.count > Self.maxBacklog {
+            backlog.removeFirst()
+        }
+    }
+
+    /// The recent reports of the other voters that have no fault.
+    func servingVoters(in configuration: Configuration) -> [HealthReport] {
+        peers.filter { $0.report.isServing && configuration.voters.contains($0.id) }.map(\.report)
+    }
+
+    /// - Parameter isOutOfService: Lowers the limit for the lag, so that a member does not return just below it.
+    func findings(in configuration: Configuration, isOutOfService: Bool) -> Findings {
+        let others = servingVoters(in: configuration)
+        /// Whether `value` exceeds the limit, and a multiple of the delay in the fastest quorum of the others.
+        func standsOut(_ value: Int64, limit: Int64, factor: Int64, _ delay: (HealthReport) -> UInt32) -> Bool {
+            guard value >= limit, let usual = others.map(delay).sorted().prefix(configuration.quorum).last else { return false }
+            return value > factor * Int64(usual)
+        }
+        func finding(_ disk: Disk, isNeeded: Bool, _ delay: (HealthReport) -> UInt32) -> DiskFinding {
+            if !isNeeded, standsOut(disk.wait, limit: 2 * timeout, factor: Self.waitFactor, delay) { return .hangingAlone }
+            return disk.wait >= requestTimeout ? .hanging : .responsive
+        }
+        var findings = Findings()
+        findings.log = finding(log, isNeeded: others.count < configuration.quorum) { $0.logMilliseconds }
+        // Without its state, a member still counts towards the quorum.
+        findings.state = finding(state, isNeeded: false) { max($0.logMilliseconds, $0.stateMilliseconds) }
+        findings.isLagging = standsOut(lag, limit: (isOutOfService ? 1 : 3) * timeout, factor: Self.lagFactor) {
+            max($0.logMilliseconds, $0.stateMilliseconds, $0.lagMilliseconds)
+        }
+        findings.isUnheard = now - lastHeardByLeader >= timeout
+        return findings
+    }
+
+    func report(for member: MemberID, isServing: Bool) -> HealthReport {
+        var report = HealthReport()
+        report.isServing = isServing
+        report.hearsReceiver = peers.contains { $0.id == member }
+        report.commit = commit
+        report.logMilliseconds = log.delay
+        report.stateMilliseconds = state.delay
+        report.lagMilliseconds = UInt32(clamping: lag)
+        return report
+    }
+}

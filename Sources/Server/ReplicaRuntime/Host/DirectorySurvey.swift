@@ -1,0 +1,44 @@
+import Background
+import StorageFiles
+import Synchronization
+
+/// Recent facts about the data directory, for the event loops. Even `stat` can block on a file system that hangs.
+final class DirectorySurvey: Sendable {
+    struct Facts {
+        let stateBytes: Int
+        /// Nil if it is unknown.
+        let freeBytes: Int?
+        /// Whether the files from before a healing are still kept.
+        let hasCorruptFiles: Bool
+
+        fileprivate init(_ directory: DataDirectory) {
+            stateBytes = FileOperations.size(directory.stateDatabase) ?? 0
+            freeBytes = FileOperations.freeBytes(directory.member)
+            hasCorruptFiles = FileOperations.exists(CorruptionMarker(in: directory).keptPath)
+        }
+    }
+
+    private let path: String
+    private let facts: Mutex<Facts>
+    private let isRefreshing = Atomic<Bool>(false)
+
+    /// Blocks for the first survey.
+    init(_ directory: DataDirectory) {
+        path = directory.path
+        facts = Mutex(Facts(directory))
+    }
+
+    var latest: Facts { facts.withLock { $0 } }
+
+    /// Does nothing while the previous call is still at work, so a hanging disk costs one thread.
+    func refresh(createsBallast: Bool) {
+        guard !isRefreshing.exchange(true, ordering: .relaxed) else { return }
+        BackgroundPool.member.submit { [self] in
+            let directory = DataDirectory(path: path)
+            if createsBallast, !BallastFile.exists(in: directory) { BallastFile.create(in: directory) }
+            let found = Facts(directory)
+            facts.withLock { $0 = found }
+            isRefreshing.store(false, ordering: .relaxed)
+        }
+    }
+}
