@@ -51,7 +51,11 @@ type process struct {
 }
 
 func startProcess(name string, arguments ...string) *process {
-	command, messages := exec.Command(program(name), arguments...), must(os.CreateTemp(current.Directory, "log"))
+	return launch(name, exec.Command(program(name), arguments...))
+}
+
+func launch(name string, command *exec.Cmd) *process {
+	messages := must(os.CreateTemp(current.Directory, "log"))
 	command.Stdout, command.Stderr, command.SysProcAttr = messages, messages, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(0, command.Start())
 	p := &process{Process: command.Process}

@@ -61,6 +61,14 @@ func groups() []group {
 			{"put", "Put", "requests/s"},
 			{"v2-put", "v2 PUT", "requests/s"},
 		}},
+		{"slow-disk", "Three members, one of which takes 300 ms for a sync", both, measureSlowDisk, []row{
+			{"healthy-put", "p99 of a put before that", "ms"},
+			{"follower-put", "p99 of a put to the slow follower", "ms"},
+			{"follower-get", "p99 of a get from the slow follower", "ms"},
+			{"leader-put", "p99 of a put to the slow leader", "ms"},
+			{"leader-get", "p99 of a get from the slow leader", "ms"},
+			{"other-put", "p99 of a put to a follower of the slow leader", "ms"},
+		}},
 		{"kubernetes", "Kubernetes transactions with compaction", both, measureKubernetes, []row{
 			{"fixed-p99", "p99 at 1,000 a second", "ms"},
 			{"fixed-bytes", "Bytes written for each, at 1,000 a second", "KB"},

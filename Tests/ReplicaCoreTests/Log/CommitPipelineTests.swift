@@ -40,19 +40,29 @@ struct CommitPipelineTests {
         #expect(host.applied.map(\.index) == [1, 2, 3] && host.commitIndex == 4)
     }
 
-    /// Returns a follower that has received these entries as committed, and has synced none.
+    /// Passes these entries of term 2 to a follower, as committed.
+    private func append(_ payloads: [EntryPayload], to replica: Replica) {
+        let last = replica.node.machine.core.last
+        let entries = (1...UInt64(payloads.count)).map {
+            EntryHeader(position: LogPosition(index: Index(last.index.value + $0), term: 2))
+        }
+        let body = Message.Body.append(previous: last, entries: entries, commit: entries[entries.count - 1].position.index)
+        replica.peers.receive([.raft(Message(from: MemberID(2), to: MemberID(1), term: 2, body: body), payloads: payloads)])
+    }
+
+    /// Returns a follower that has synced only the first entry of the term.
     private func follower(receiving payloads: [EntryPayload]) -> Replica {
         let replica = host.makeReplica(voters: 3)
         replica.start {}
-        let entries = payloads.indices.map { EntryHeader(position: LogPosition(index: Index(UInt64($0 + 1)), term: 2)) }
-        let body = Message.Body.append(previous: .origin, entries: entries, commit: Index(UInt64(entries.count)))
-        replica.peers.receive([.raft(Message(from: MemberID(2), to: MemberID(1), term: 2, body: body), payloads: payloads)])
+        append([.empty], to: replica)
+        completePersists(replica)
+        append(payloads, to: replica)
         return replica
     }
 
     @Test func committedEntriesAreAppliedAheadOfTheLogButNotFlushed() {
-        let replica = follower(receiving: [.empty, .empty])
-        #expect(host.applied.map(\.index) == [1, 2] && host.flushLimit == 0 && host.commitIndex == 0)
+        let replica = follower(receiving: [.empty])
+        #expect(host.applied.map(\.index) == [1, 2] && host.flushLimit == 1 && host.commitIndex == 1)
         replica.receive([.writeStalled(.log, .diskFull)])
         #expect(host.flushStall == .diskFull)
         replica.receive([.writeStalled(.log, nil)])
@@ -61,15 +71,18 @@ struct CommitPipelineTests {
     }
 
     @Test func membershipEntryWaitsForTheLocalLog() {
-        let replica = follower(receiving: [.empty, MembershipCodec.encode(.remove(MemberID(3)), time: 1, request: 0), .empty])
+        let replica = follower(receiving: [MembershipCodec.encode(.remove(MemberID(3)), time: 1, request: 0), .empty])
         #expect(host.applied.map(\.index) == [1])
         completePersists(replica)
         #expect(host.applied.map(\.index) == [1, 2, 3])
     }
 
-    @Test func responsesDoNotCarryATermOfWhichNothingIsApplied() {
-        let status = follower(receiving: []).statistics.status
-        #expect(status.term == 2 && status.origin.term == 0)
+    @Test func responsesDoNotCarryATermOfWhichNothingIsSynced() {
+        let replica = host.makeReplica(voters: 3)
+        replica.start {}
+        append([.empty], to: replica)
+        let status = replica.statistics.status
+        #expect(status.term == 2 && status.origin.term == 0 && host.applied.isEmpty)
     }
 
     @Test func ttlStartsWhenTheLeaderAppendsTheCommand() throws {

@@ -75,7 +75,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The member cannot write its files. Its log says whether the disk is full or a file is locked.
+          summary: The member rejects writes, for example because its disk is full or hangs. Run etclitectl endpoint status.
       - alert: EtcliteAlarm
         expr: max by (job, instance) (etclite_alarms) > 0
         for: 1m

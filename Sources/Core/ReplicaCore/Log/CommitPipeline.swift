@@ -13,8 +13,12 @@ final class CommitPipeline: ReplicaComponent {
     private var lastCommitNanoseconds: Int64 = 0
     /// `RaftNode.durablyCommitted`, as the threads know it.
     private var flushLimit: Index = 0
-    /// The indexes of membership entries that may not be durable yet, in ascending order.
-    private var membershipIndexes: [Index] = []
+    /// The entries that wait for the local log, in ascending order. A membership entry acts outside the write buffers: it can end
+    /// the process, or change the format of the files. The first entry of a term makes responses carry that term, while the new
+    /// leader sends no further entries until it is acknowledged.
+    private var barriers: [Index] = []
+    /// The term of the last entry that went to the log thread.
+    private var lastTerm: Term = 0
 
     init(_ context: ReplicaContext) {
         self.context = context
@@ -32,9 +36,12 @@ final class CommitPipeline: ReplicaComponent {
     func persist(_ request: PersistRequest, completing requests: [UInt64]) {
         pipeline.beginPersist(request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: requests))
         timeline.beginPersist(request.entries.first.map { $0.index...request.entries[request.entries.count - 1].index })
-        if let first = request.truncateFrom { membershipIndexes.removeAll { $0 >= first } }
-        if request.entries.hasAny(.membership) {
-            membershipIndexes += request.entries.filter { $0.payload.kind == EntryKind.membership.rawValue }.map(\.index)
+        if let first = request.truncateFrom { barriers.removeAll { $0 >= first } }
+        for slot in request.entries.indices {
+            let startsTerm = exchange(&lastTerm, with: request.entries[slot].term) != request.entries[slot].term
+            if startsTerm || request.entries[slot].payload.kind == EntryKind.membership.rawValue {
+                barriers.append(request.entries[slot].index)
+            }
         }
         log.persist(request)
     }
@@ -64,7 +71,7 @@ final class CommitPipeline: ReplicaComponent {
 
     func install(_ snapshot: SnapshotCopy) {
         pipeline.install(snapshot.position.index)
-        membershipIndexes = []
+        barriers = []
         log.install(snapshot)
     }
 
@@ -73,10 +80,9 @@ final class CommitPipeline: ReplicaComponent {
     /// Whether entries have been dispatched that the local log does not have durably.
     var isAheadOfLog: Bool { pipeline.dispatched > flushLimit }
 
-    /// The last entry that may be applied. A membership entry waits for the local log, because it acts outside the write
-    /// buffers: it can end the process, or change the format of the files.
+    /// The last entry that may be applied.
     private var applyLimit: Index {
-        disk.logStall == nil ? min(raft.committed, membershipIndexes.first?.previous ?? raft.committed) : flushLimit
+        disk.logStall == nil ? min(raft.committed, barriers.first?.previous ?? raft.committed) : flushLimit
     }
 
     /// Dispatches committed entries to the apply thread, or reads them if they are no longer cached.
@@ -85,7 +91,7 @@ final class CommitPipeline: ReplicaComponent {
             flushLimit = raft.durablyCommitted
             log.recordCommitIndex(flushLimit)
             stateQueue.allowFlush(upTo: flushLimit)
-            membershipIndexes.removeAll { $0 <= flushLimit }
+            barriers.removeAll { $0 <= flushLimit }
         }
         let (committed, isSingleVoter) = (applyLimit, raft.isSingleVoter)
         guard committed > pipeline.dispatched else { return }
@@ -105,7 +111,7 @@ final class CommitPipeline: ReplicaComponent {
     private func dispatch(_ entries: [LogEntry]) {
         assert(entries.last?.index ?? 0 <= raft.committed, "only committed entries are applied")
         assert(
-            entries.last?.index ?? 0 <= flushLimit || !raft.isSingleVoter || !membershipIndexes.isEmpty,
+            entries.last?.index ?? 0 <= flushLimit || !raft.isSingleVoter || !barriers.isEmpty,
             "a sole voter applies only what it has synced")
         pipeline.dispatch(entries)
         timeline.dispatch(upTo: pipeline.dispatched, at: timers.monotonic)
@@ -130,6 +136,6 @@ final class CommitPipeline: ReplicaComponent {
     func checkInvariants() throws(BrokenInvariant) {
         try require(flushLimit <= raft.machine.core.durable, "only entries that are durable in the log may be flushed")
         try require(raft.applied.index <= pipeline.dispatched, "only dispatched entries are applied")
-        try require(membershipIndexes.allSatisfy { $0 > pipeline.dispatched }, "a membership entry waits for the log")
+        try require(barriers.allSatisfy { $0 > pipeline.dispatched }, "a barrier waits for the log")
     }
 }

@@ -21,6 +21,6 @@ struct TTLSafety {
     mutating func expired(_ path: TreePath, at now: UInt64) throws(Violation) {
         guard let key = keys.removeValue(forKey: path), key.sent > leaderStart else { return }
         guard now + Self.maxDriftTime * 2 * maxSkew / 1000 < key.sent + key.ttl else { return }
-        throw Violation("no key expires early", "\(path) was sent at \(key.sent) with a TTL of \(key.ttl), and expired at \(now)")
+        throw Violation("no key expires early", "a key was sent at \(key.sent) with a TTL of \(key.ttl), and expired at \(now)")
     }
 }
