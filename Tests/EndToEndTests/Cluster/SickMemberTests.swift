@@ -87,6 +87,14 @@ struct SickMemberTests {
         try disk.whileFrozen {
             #expect(try client.put("/never", "1") == nil)
             try expectSignsOfHang(on: server.port)
+            // These start further read threads, which cannot open the file.
+            let burst = ConcurrentRequests()
+            for number in 0..<32 {
+                burst.start("list \(number)", server.port) {
+                    try $0.request("POST", "/v3/kv/range", json: #"{"key":"AA==","range_end":"AA=="}"#)
+                }
+            }
+            for (name, response) in try burst.awaitResponses(within: 40) { #expect(response.status == 200, "\(name)") }
             for number in 0..<20 {
                 #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/stored/\(number)")])?["kvs"] != nil)
                 #expect(try client.range("/").states.count == 20 && renews(1, through: client))

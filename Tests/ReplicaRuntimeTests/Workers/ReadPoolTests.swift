@@ -18,6 +18,7 @@ final class ReadPoolTests {
     private let mailbox: LoopMailbox
     private let threadsAllowed = Shared(Int.max)
     private let started = Shared(0)
+    private let blocksNewThreads = Shared(false)
     private let isReleased = Shared(false)
 
     init() throws {
@@ -33,9 +34,13 @@ final class ReadPoolTests {
         var environment = ReadPool.Environment(path: data.stateDatabase, pins: RevisionPins(), mailbox: mailbox) {
             fatalError("\($0)")
         }
-        environment.startThread = { [threadsAllowed] name, run in
+        environment.startThread = { [threadsAllowed, blocksNewThreads, isReleased] name, run in
             threadsAllowed.change { $0 -= 1 }
-            return threadsAllowed.value >= 0 && WorkerThread.startDetached(name: name, run)
+            guard threadsAllowed.value >= 0 else { return false }
+            return WorkerThread.startDetached(name: name) {
+                while blocksNewThreads.value, !isReleased.value { usleep(1000) }
+                run()
+            }
         }
         pool = ReadPool(name: "read", maxThreads: 4, environment)
         try pool.resume()
@@ -85,6 +90,12 @@ final class ReadPoolTests {
     @Test func residentThreadRunsAllReadsIfNoOtherCanStart() async throws {
         threadsAllowed.change { $0 = 0 }
         for _ in 1...3 { try await submitAndAwaitStart(jobs(9) { usleep(1000) }) }
+    }
+
+    @Test func residentThreadRunsAllReadsWhileOthersCannotOpenTheFile() async throws {
+        blocksNewThreads.change { $0 = true }
+        try await submitAndAwaitStart(jobs(4))
+        try await runFastJobs()
     }
 
     @Test func resultsOfAFewKilobytesCountAgainstTheMailboxLimit() async throws {

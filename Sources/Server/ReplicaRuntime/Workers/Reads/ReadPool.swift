@@ -31,8 +31,10 @@ final class ReadPool: Sendable {
         /// The wake-up signals of the idle threads. The last one has the warmest cache, and is woken first.
         var idle: [Inbox<Void>] = []
         var threads = 0
-        /// The threads that were woken or started, and are not running yet.
+        /// The threads that were woken, and are not running yet.
         var waking = 0
+        /// The threads that are opening their connections. No job relies on them, because that blocks on a frozen file system.
+        var starting = 0
         /// How many more jobs must be fast before the pool stops waking a thread for each.
         var fastJobsNeeded = ReadPool.fastJobsAfterSlow
         /// The files that the member has open; nil while the pool is suspended.
@@ -90,7 +92,7 @@ final class ReadPool: Sendable {
         let files = FilePresence(database: environment.path)
         // This thread does not use it again.
         nonisolated(unsafe) let file = try open()
-        state.withLockedValue { ($0.files, $0.threads, $0.waking) = (files, 1, 1) }
+        state.withLockedValue { ($0.files, $0.threads, $0.starting) = (files, 1, 1) }
         WorkerThread(name: name) { [self] in run(file, isResident: true) }.detach()
         wakeThreads()
     }
@@ -101,9 +103,10 @@ final class ReadPool: Sendable {
             let share = state.fastJobsNeeded > 0 ? 1 : Self.jobsPerThread
             let wanted = state.files == nil ? 0 : max(0, (state.jobs.count + share - 1) / share - state.waking)
             let signals = (0..<min(wanted, state.idle.count)).compactMap { _ in state.idle.popLast() }
-            let started = min(wanted - signals.count, maxThreads - state.threads)
+            let started = min(max(0, wanted - signals.count - state.starting), maxThreads - state.threads)
             state.threads += started
-            state.waking += signals.count + started
+            state.starting += started
+            state.waking += signals.count
             return (signals, started, state.files)
         }
         for signal in signals { signal.wake() }
@@ -113,13 +116,10 @@ final class ReadPool: Sendable {
 
     /// Leaves the queued jobs to the other threads. No thread becomes idle while jobs are queued.
     private func handleFailedStart() {
-        let signal = state.withLockedValue { state in
+        state.withLockedValue { state in
             state.threads -= 1
-            if state.idle.isEmpty { state.waking -= 1 }
-            // A job that arrived meanwhile relied on this thread, and has not woken an idle one.
-            return state.idle.popLast()
+            state.starting -= 1
         }
-        signal?.wake()
         threadEnded.notifyAll()
     }
 
@@ -141,7 +141,7 @@ final class ReadPool: Sendable {
 
     private func run(_ file: RevisionReader, isResident: Bool) {
         if hasLowPriority { WorkerThread.lowerPriority() }
-        state.withLockedValue { $0.waking -= 1 }
+        state.withLockedValue { $0.starting -= 1 }
         let signal = Inbox<Void>()
         do {
             repeat { try runJobs(file) } while waitForJobs(signal, milliseconds: isResident ? nil : Self.idleMilliseconds)
