@@ -57,7 +57,7 @@ struct GoldenEntryTests {
             "add": .add(Member(id: id, name: "n", peerURLs: urls, clientURLs: ["http://c:3"], isLearner: true)),
             "remove": .remove(id), "update": .update(id, peerURLs: urls), "publish": .publish(id, name: "n", clientURLs: urls),
             "version": .clusterVersion("3.5.0"), "format": .format(1), "alarm": .alarm(id, .noSpace, isRaised: true),
-            "disarm": .alarm(id, .corrupt, isRaised: false),
+            "disarm": .alarm(id, .corrupt, isRaised: false), "alarm without member": .alarm(.none, .noSpace, isRaised: true),
         ]
     }
 

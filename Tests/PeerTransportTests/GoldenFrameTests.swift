@@ -46,6 +46,7 @@ struct GoldenFrameTests {
         frames["pong"] = Frame.wrap(.pong) { $0.write(UInt64(7)) }
         frames["addresses"] = Frame.wrap([FrameKind.addresses.rawValue, 1, 18] + Array("http://127.0.0.1:1".utf8))
         frames["disk space"] = Frame.wrap(.diskSpaceAvailable) { _ in }
+        frames["snapshot waiting"] = Frame.wrap(.snapshotWaiting) { _ in }
         frames["snapshot header"] = Frame.wrap(.snapshotHeader, header.encode)
         frames["snapshot resume"] = Frame.wrap(.snapshotResume, header.encode)
         frames["snapshot wanted"] = Frame.wrap(SnapshotReply.acceptance(from: 0))

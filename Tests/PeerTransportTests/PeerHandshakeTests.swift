@@ -120,7 +120,7 @@ struct PeerHandshakeTests {
         try server.accept().replyToHandshake(as: MemberID(2))
         #expect(try one.eventually { $0.links.isConnected(MemberID(2)) })
         _ = silent
-        #expect(try one.onLoop { $0.record.logEvents.first?.member } == MemberID(2))
+        #expect(try one.onLoop { $0.record.logEvents.first } == .answeredWithHTTP(MemberID(2), url: server.url, mayBeEtcd: false))
     }
 
     @Test("Handshake, reply, frame, snapshot header and end match their golden bytes")

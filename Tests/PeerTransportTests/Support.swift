@@ -64,8 +64,12 @@ final class TestMember: Sendable {
     init(
         _ id: UInt64, cluster: UInt64 = 0xc1, port: Int = 0, limits: PeerLimits = PeerLimits(),
         http: HTTPServerLimits = .init(),
-        directory: String? = nil
+        directory: String? = nil, offersConnections: Bool = false
     ) throws {
+        // A fake peer would mistake a reverse connection for the one that it expects.
+        var adjusted = limits
+        adjusted.reverseDelayMilliseconds = offersConnections ? 10 : 3_600_000
+        let limits = adjusted
         self.id = MemberID(id)
         let identity = PeerIdentity(
             cluster: MemberID(cluster), member: MemberID(id),

@@ -52,8 +52,8 @@ package enum MembershipCodec {
         }
         return EntryPayload(
             kind: .membership, version: version, operation: operation.rawValue,
-            path: id == .none ? [] : Array("/\(id)".utf8), value: Array(lines.joined(separator: "\n").utf8), time: time,
-            request: request)
+            path: id == .none && operation != .alarm ? [] : Array("/\(id)".utf8),
+            value: Array(lines.joined(separator: "\n").utf8), time: time, request: request)
     }
 
     /// The `options` of a change that the leader has rejected. It goes through the log only to produce a response, and changes
@@ -103,7 +103,7 @@ package enum MembershipCodec {
         if operation == .clusterVersion { return .clusterVersion(versionText) }
         if operation == .format { return Int(versionText).map { .format($0) } }
         guard payload.path.first == UInt8(ascii: "/"),
-            let id = MemberID(hex: String(decoding: payload.path.dropFirst(), as: UTF8.self)), id != .none
+            let id = MemberID(hex: String(decoding: payload.path.dropFirst(), as: UTF8.self)), id != .none || operation == .alarm
         else { return nil }
         switch operation {
         case .add:

@@ -1,6 +1,8 @@
 import Raft
 
 /// A member's record in the replicated state.
+///
+/// While an alarm names no member, a record with the ID 0 holds it. That record is marked as removed, so it never counts as a member.
 package struct Member: Equatable, Sendable {
     package var id: MemberID
     /// Empty until the member has started and published its attributes.
@@ -10,8 +12,11 @@ package struct Member: Equatable, Sendable {
     package var isLearner: Bool
     /// The member was removed. Its ID can never be reused.
     package var isRemoved: Bool
-    /// The alarms that are active for this member, sorted.
+    /// The alarms that were raised for this member, sorted.
     package var alarms: [Alarm] = []
+
+    /// The alarms that are listed and enforced. Those of a member end with its removal.
+    package var activeAlarms: [Alarm] { isRemoved && id != .none ? [] : alarms }
 
     /// The raw values are stored.
     package enum Alarm: String, Sendable, Comparable {

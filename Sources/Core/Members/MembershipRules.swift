@@ -24,7 +24,8 @@ package enum MembershipRules {
         case .add(let member): rejection(ofAdding: member, in: members)
         case .remove(let id): rejection(ofRemoving: id, in: members)
         case .update(let id, let peerURLs): checkExists(id, members) ?? checkURLsUnused(peerURLs, by: id, members)
-        case .publish(let id, _, _), .alarm(let id, _, _): checkExists(id, members)
+        case .publish(let id, _, _): checkExists(id, members)
+        case .alarm(let id, _, _): id == .none ? nil : checkExists(id, members)
         case .clusterVersion, .format: nil
         }
     }
@@ -104,10 +105,12 @@ package enum MembershipRules {
                 $0.clientURLs = clientURLs
             }
         case .alarm(let id, let alarm, let isRaised):
+            if id == .none, members.first?.id != id { members.insert(Member(id: id, peerURLs: [], isRemoved: true), at: 0) }
             update(id) {
                 $0.alarms.removeAll { $0 == alarm }
                 if isRaised { $0.alarms = ($0.alarms + [alarm]).sorted() }
             }
+            members.removeAll { $0.id == .none && $0.alarms.isEmpty }
         case .clusterVersion, .format: break
         }
         return members

@@ -2,9 +2,10 @@ import Codec
 import NIOCore
 import Raft
 
-/// An inbound connection on the peer port. It validates the handshake, then receives messages or a snapshot. The input is
-/// untrusted, and any protocol violation closes the connection. Confined to the event loop.
-final class AcceptedConnection: ChannelDuplexHandler {
+/// An inbound connection: one on the peer port, or a reverse connection that this member has offered. It validates the handshake, then
+/// receives messages or a snapshot. The input is untrusted, and any protocol violation closes the connection. Confined to the event
+/// loop.
+final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -21,6 +22,8 @@ final class AcceptedConnection: ChannelDuplexHandler {
     /// `.none` before the handshake.
     private(set) var member = MemberID.none
     private let links: PeerLinks
+    /// The peer to which this member has offered the connection, if it has.
+    private let expected: MemberID?
     private var phase = Phase.handshaking
     private var input = PeerFrameDecoder()
     private var parts = PartAssembler()
@@ -29,7 +32,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
     /// Whole seconds since the last received byte. Bytes of the handshake do not reset it, because its timeout is a total.
     private(set) var silentSeconds = 0
 
-    init(links: PeerLinks) { self.links = links }
+    init(links: PeerLinks, expecting member: MemberID? = nil) { (self.links, expected) = (links, member) }
 
     var isForMessages: Bool {
         if case .messages = phase { true } else { false }
@@ -113,22 +116,30 @@ final class AcceptedConnection: ChannelDuplexHandler {
     }
 
     private func handleHandshake(_ handshake: Handshake) {
-        let rejection = links.rejection(of: handshake, expected: handshake.from)
+        let rejection = links.rejection(of: handshake, expected: expected ?? handshake.from)
+        if let rejection { links.logEvent(.rejected(handshake, rejection, local: links.identity)) }
+        if handshake.purpose.isReverse { return rejection == nil ? handOver(handshake) : close() }
         var reply = Handshake(handshake.purpose, from: links.identity, to: handshake.from)
         reply.protocolVersion = Handshake.protocolVersion
         send(Frame.wrap(HandshakeReply(handshake: reply, rejection: rejection).frame))
-        if let rejection {
-            links.logEvent(.rejected(handshake, rejection, local: links.identity))
-            return closeAfterSending()
-        }
+        if rejection != nil { return closeAfterSending() }
         member = handshake.from
         silentSeconds = 0
-        switch handshake.purpose {
-        case .messages:
+        if handshake.purpose == .messages {
             phase = .messages
             links.inboundStreamOpened(self)
-        case .snapshot: phase = .snapshot(SnapshotReceiver(links: links, connection: self, from: handshake.from))
+        } else {
+            phase = .snapshot(SnapshotReceiver(links: links, connection: self, from: handshake.from))
         }
+    }
+
+    /// Passes a reverse connection to the sending side, or closes it if that has no use for it.
+    private func handOver(_ offer: Handshake) {
+        guard input.isEmpty, let channel = context?.channel, let outbound = links.connection(accepting: offer) else {
+            return close()
+        }
+        channel.pipeline.syncOperations.removeHandler(self, promise: nil)
+        outbound.adopt(channel)
     }
 
     private func handleStreamFrame(_ kind: FrameKind, _ body: [UInt8]) {
@@ -146,6 +157,7 @@ final class AcceptedConnection: ChannelDuplexHandler {
             guard let time = ClockReading(from: &reader), reader.isAtEnd else { return failConnection("malformed time frame") }
             links.handlers.clockReceived(time, member)
         case .diskSpaceAvailable: links.handlers.event(.diskSpaceAvailable(member))
+        case .snapshotWaiting: links.peers[member]?.offer(.reverseSnapshot)
         case .addresses:
             guard let addresses = AcceptedConnection.parseAddresses(body) else {
                 return failConnection("malformed addresses frame")

@@ -1,4 +1,5 @@
 import Codec
+import Glibc
 import HTTPTransport
 import NIOCore
 import Raft
@@ -10,6 +11,8 @@ enum ConnectionEnd: Sendable {
     case rejected(HandshakeRejection, peerCluster: MemberID, isLocal: Bool)
     /// A protocol violation, timeout or I/O error.
     case broken(String)
+    /// An HTTP server has answered the handshake; see `PeerLogEvent.answeredWithHTTP`.
+    case http(mayBeEtcd: Bool)
     case closed
 
     var text: String {
@@ -17,6 +20,7 @@ enum ConnectionEnd: Sendable {
         case .notConnected(let error): error.text
         case .rejected(let rejection, _, _): rejection.text
         case .broken(let reason): reason
+        case .http: "it answers with HTTP"
         case .closed: "connection closed"
         }
     }
@@ -34,7 +38,8 @@ protocol DialedConnectionOwner: AnyObject {
     func connectionEnded(_ connection: DialedConnection, _ end: ConnectionEnd)
 }
 
-/// An outbound peer connection: connects, exchanges handshakes, then carries frames. Confined to the event loop.
+/// An outbound peer connection: connects or adopts a reverse connection, exchanges handshakes, then carries frames. Confined to the
+/// event loop.
 final class DialedConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -46,7 +51,11 @@ final class DialedConnection: ChannelInboundHandler {
         case ended
     }
 
-    let url: HTTPURL
+    /// The response of Go's HTTP server to the preface.
+    private static let etcdResponse = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close"
+
+    /// Nil for a reverse connection.
+    let url: HTTPURL?
     private let handshake: Handshake
     private let links: PeerLinks
     /// Weak, because the owner retains this connection.
@@ -58,16 +67,22 @@ final class DialedConnection: ChannelInboundHandler {
     /// Bytes passed to `write` so far.
     private(set) var writtenBytes = 0
 
-    init(_ purpose: Handshake.Purpose, to member: MemberID, at url: HTTPURL, links: PeerLinks, owner: any DialedConnectionOwner) {
+    init(_ purpose: Handshake.Purpose, to member: MemberID, at url: HTTPURL?, links: PeerLinks, owner: any DialedConnectionOwner)
+    {
         self.url = url
         self.links = links
         self.owner = owner
         handshake = Handshake(purpose, from: links.identity, to: member)
     }
 
+    var isReverse: Bool { url == nil }
+    var awaitsReverseConnection: Bool { isReverse && phase == .connecting }
+
+    /// Dials the URL or, without one, waits for `adopt`.
     func start() {
+        guard let url else { return setDeadline("the peer did not open a reverse connection") }
         let connection = NIOLoopBound(self, eventLoop: links.loop)
-        PeerDialer.connect(to: url, for: handshake.purpose, on: links.loop, links.limits, links.tls).whenComplete { result in
+        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).whenComplete { result in
             let connection = connection.value
             switch result {
             case .failure(let error): connection.end(.notConnected(DialError(error)))
@@ -76,14 +91,25 @@ final class DialedConnection: ChannelInboundHandler {
         }
     }
 
-    private func adopt(_ channel: any Channel) {
+    func adopt(_ channel: any Channel) {
         guard case .connecting = phase else { return channel.close(promise: nil) }
         do {
+            try setOptions(of: channel)
             try channel.pipeline.syncOperations.addHandler(self)
         } catch {
             channel.close(promise: nil)
             end(.closed)
         }
+    }
+
+    private func setOptions(of channel: any Channel) throws {
+        let (options, high) = (channel.syncOptions, PeerLimits.writeHighWatermark)
+        try options?.setOption(.writeBufferWaterMark, value: .init(low: high / 2, high: high))
+        guard handshake.purpose == .messages, channel.localAddress?.port != nil else { return }
+        // Bytes in the kernel's send buffer cannot be overtaken by a heartbeat, so keep the unsent part small.
+        try options?.setOption(.tcpOption(.notSentLowWater), value: PeerLimits.maxKernelUnsentBytes)
+        try options?.setOption(
+            .tcpOption(.init(rawValue: TCP_USER_TIMEOUT)), value: links.limits.tcpUserTimeoutMilliseconds)
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -101,18 +127,26 @@ final class DialedConnection: ChannelInboundHandler {
     private func sendHandshake(_ context: ChannelHandlerContext) {
         guard case .connecting = phase else { return }
         phase = .handshaking
-        var first = ByteBuffer(bytes: Handshake.preface)
+        var first = ByteBuffer(bytes: isReverse ? [] : Handshake.preface)
         first.writeImmutableBuffer(Frame.wrap(.handshake) { handshake.encode(into: &$0) })
+        setDeadline("handshake timed out")
         context.writeAndFlush(wrapOutboundOut(first), promise: nil)
+    }
+
+    private func setDeadline(_ reason: String) {
+        deadline?.cancel()
         let connection = NIOLoopBound(self, eventLoop: links.loop)
         deadline = links.loop.scheduleTask(in: .seconds(Int64(links.limits.handshakeTimeoutSeconds))) {
-            connection.value.end(.broken("handshake timed out"))
+            connection.value.end(.broken(reason))
         }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if case .ended = phase { return }
         input.append(unwrapInboundIn(data))
+        if phase == .handshaking, input.starts(with: "HTTP") {
+            return end(.http(mayBeEtcd: input.starts(with: Self.etcdResponse)))
+        }
         while true {
             let maxBytes: Int
             switch phase {

@@ -25,6 +25,8 @@ enum FrameKind: UInt8, Sendable {
     case diskSpaceAvailable = 13
     /// A snapshot's header again, after its connection broke.
     case snapshotResume = 14
+    /// The sender has a snapshot, and asks for a reverse connection to send it on. No payload.
+    case snapshotWaiting = 15
 }
 
 /// The peer protocol's framing: body length (u32, little-endian), CRC32C of the body (likewise), then the body.
@@ -82,6 +84,8 @@ struct PeerFrameDecoder {
     private var input = ByteBuffer()
 
     var isEmpty: Bool { input.readableBytes == 0 }
+
+    func starts(with text: String) -> Bool { input.readableBytesView.starts(with: text.utf8) }
 
     mutating func append(_ buffer: ByteBuffer) {
         var buffer = buffer

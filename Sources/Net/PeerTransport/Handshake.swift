@@ -22,6 +22,12 @@ package struct Handshake: Equatable, Sendable {
     package enum Purpose: UInt8, Sendable {
         case messages = 1
         case snapshot = 2
+        /// The dialing member offers the connection to a peer that may be unable to dial it. The peer does not reply. It closes the
+        /// connection, or sends a handshake for `messages` or `snapshot` as if it had dialed, without the preface.
+        case reverseMessages = 3
+        case reverseSnapshot = 4
+
+        var isReverse: Bool { self == .reverseMessages || self == .reverseSnapshot }
     }
 
     /// The bytes before the first frame of every connection. No HTTP request starts with them.

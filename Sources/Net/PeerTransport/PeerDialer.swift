@@ -36,13 +36,11 @@ struct DialError: Equatable, Sendable {
 enum PeerDialer {
     /// Returns a channel that is ready for the peer handshake. With TLS, the server's certificate has been verified and admitted.
     static func connect(
-        to url: HTTPURL, for purpose: Handshake.Purpose, on loop: any EventLoop, _ limits: PeerLimits, _ tls: TLSPolicy
+        to url: HTTPURL, on loop: any EventLoop, _ limits: PeerLimits, _ tls: TLSPolicy
     ) -> EventLoopFuture<any Channel> {
-        let highWatermark = PeerLimits.writeHighWatermark
         let bootstrap = ClientBootstrap(group: loop)
             .connectTimeout(.milliseconds(Int64(limits.connectTimeoutMilliseconds)))
-            .channelOption(.writeBufferWaterMark, value: .init(low: highWatermark / 2, high: highWatermark))
-        guard url.isEncrypted else { return connect(bootstrap, to: url, for: purpose, on: loop, limits) }
+        guard url.isEncrypted else { return connect(bootstrap, to: url, on: loop, limits) }
         let timeoutSeconds = Int64(limits.handshakeTimeoutSeconds)
         // A name may resolve to several addresses, and each attempt has its own channel.
         let encrypting = bootstrap.channelInitializer { channel in
@@ -53,7 +51,7 @@ enum PeerDialer {
                 try channel.pipeline.syncOperations.addHandler(gate)
             }
         }
-        return connect(encrypting, to: url, for: purpose, on: loop, limits).flatMap { channel in
+        return connect(encrypting, to: url, on: loop, limits).flatMap { channel in
             do {
                 let pipeline = channel.pipeline.syncOperations
                 let gate = NIOLoopBound(try pipeline.handler(type: TLSHandshakeGate.self), eventLoop: channel.eventLoop)
@@ -68,8 +66,7 @@ enum PeerDialer {
     }
 
     private static func connect(
-        _ bootstrap: ClientBootstrap, to url: HTTPURL, for purpose: Handshake.Purpose, on loop: any EventLoop,
-        _ limits: PeerLimits
+        _ bootstrap: ClientBootstrap, to url: HTTPURL, on loop: any EventLoop, _ limits: PeerLimits
     ) -> EventLoopFuture<any Channel> {
         switch url.address {
         case .unixSocket(let path): return bootstrap.connect(unixDomainSocketPath: path)
@@ -77,11 +74,6 @@ enum PeerDialer {
             var bootstrap = bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .channelOption(.socketOption(.so_keepalive), value: 1)
             if let address = limits.localAddress { bootstrap = bootstrap.bind(to: address) }
-            // Bytes in the kernel's send buffer cannot be overtaken by a heartbeat, so keep the unsent part small.
-            if purpose == .messages {
-                bootstrap = bootstrap.channelOption(.tcpOption(.notSentLowWater), value: PeerLimits.maxKernelUnsentBytes)
-                    .channelOption(.tcpOption(.init(rawValue: TCP_USER_TIMEOUT)), value: limits.tcpUserTimeoutMilliseconds)
-            }
             // A peer that listens on "localhost" uses its IPv4 address, as in etcd. This also keeps the resolver out of a
             // failover.
             let literal = host == "localhost" ? "127.0.0.1" : host

@@ -24,6 +24,8 @@ package struct PeerLimits: Sendable {
     /// Reconnect backoff: the first retry is immediate, then the delay doubles from the minimum to the maximum, with 25 % jitter.
     package var minReconnectMilliseconds = 10
     package var maxReconnectMilliseconds = 500
+    /// The time that a connected peer has to dial this member, before it is offered a reverse connection.
+    package var reverseDelayMilliseconds = 500
     /// The unit in which a snapshot is read, sent and written. Two chunks are in flight at a time.
     package var maxChunkBytes = 256 << 10
     /// Time without progress after which a snapshot transfer fails.
@@ -40,6 +42,9 @@ package struct PeerLimits: Sendable {
     package var maxEntryBytes: Int {
         maxFrameBytes - Frame.headerBytes - PeerMessageCodec.maxMessageOverhead - PeerMessageCodec.maxEntryOverhead
     }
+
+    /// A reverse connection replaces a stream on which both of its ends have received nothing for this many checks.
+    var stalledStreamSeconds: Int { max(3, tcpUserTimeoutMilliseconds / 1000) }
 
     static let hugeMessageBytes = 32 << 20
     /// Size limit of a handshake or its reply.

@@ -46,6 +46,11 @@ final class PeerLink: DialedConnectionOwner {
     var acceptedAtLastCheck = 0
     var hadBacklog = false
 
+    // See `PeerLink+Reverse`.
+    /// The latest reverse connections that this member has dialed.
+    var offers: [Handshake.Purpose: AcceptedConnection] = [:]
+    var offerDelay: Scheduled<Void>?
+
     init(member: MemberID, links: PeerLinks) {
         self.member = member
         self.links = links
@@ -91,16 +96,32 @@ final class PeerLink: DialedConnectionOwner {
         let urls = memberURLs + announcedURLs.filter { !memberURLs.contains($0) }
         guard urls != self.urls else { return }
         self.urls = urls
-        switch phase {
         // Keep the connection: the peer has identified itself, and a member keeps its old address until it restarts.
-        case .open: return
-        case .dialing(let connection): connection.abandon()
+        if isOpen { return }
+        becomeIdle()
+        backoff.reset()
+        dialFirst()
+    }
+
+    /// Ends the outbound stream, or the attempt to open one, without reporting an event.
+    private func becomeIdle() {
+        switch phase {
+        case .dialing(let connection), .open(let connection, _): connection.abandon()
         case .waiting(let task): task.cancel()
         case .idle: break
         }
         phase = .idle
-        backoff.reset()
-        dialFirst()
+    }
+
+    /// Returns the connection that is to adopt the peer's reverse connection; nil while the outbound stream works.
+    func acceptReverseConnection() -> DialedConnection? {
+        guard incoming != nil else { return nil }
+        if silentSeconds >= links.limits.stalledStreamSeconds { open?.end(.broken("the peer receives nothing")) }
+        guard !isOpen, !isClosed else { return nil }
+        becomeIdle()
+        let connection = DialedConnection(.messages, to: member, at: nil, links: links, owner: self)
+        phase = .dialing(connection)
+        return connection
     }
 
     /// Skips the backoff, because the peer has just connected or disconnected.
@@ -141,6 +162,8 @@ final class PeerLink: DialedConnectionOwner {
         statistics.connectsTotal += 1
         sendTime()
         sendAddresses()
+        scheduleOffer()
+        if connection.isReverse { links.logEvent(.reversed(member)) }
         links.logEvent(.active(member))
         links.event(.linkUp(member))
     }
@@ -159,18 +182,19 @@ final class PeerLink: DialedConnectionOwner {
     }
 
     private func dialFailed(_ connection: DialedConnection, _ end: ConnectionEnd) {
+        guard let url = connection.url else { return dial(in: .zero, newRound: true) }
         urlIndex += 1
         switch end {
         case .notConnected(let error) where error.isRefused: refusedURLs += 1
         // A different member listens at this URL, which counts as a refused connection.
         case .rejected(let rejection, _, _) where rejection.reason == .toMismatch: refusedURLs += 1
         case .rejected: backoff.jumpToMaxDelay()
-        case .notConnected, .broken, .closed: break
+        case .notConnected, .broken, .http, .closed: break
         }
         let isRoundOver = urlIndex >= urls.count
         let isDown = isRoundOver && failureDetector.recordDialRound(allRefused: refusedURLs == urls.count)
         dial(in: isRoundOver ? backoff.next() : .zero, newRound: isRoundOver)
-        report(end, at: connection.url)
+        report(end, at: url)
         if isDown, !isClosed { links.event(.memberDown(member)) }
     }
 
@@ -180,6 +204,7 @@ final class PeerLink: DialedConnectionOwner {
             links.logEvent(.rejectedBy(member, rejection, peerCluster: peerCluster, local: links.identity))
             if !isLocal, rejection.reason == .senderRemoved { links.event(.removedFromCluster(by: member)) }
             if !isLocal, rejection.reason == .senderTooOld { links.event(.formatTooNew(reportedBy: member)) }
+        case .http(let mayBeEtcd): links.logEvent(.answeredWithHTTP(member, url: url.text, mayBeEtcd: mayBeEtcd))
         case .notConnected, .broken, .closed: links.logEvent(.unreachable(member, url: url.text, reason: end.text))
         }
     }
@@ -199,6 +224,8 @@ final class PeerLink: DialedConnectionOwner {
         failureDetector.connected()
         // The newest connection wins; the peer has abandoned the older one.
         previous?.close()
+        // The reverse connection may be that of an earlier process, or of another host that gave this ID.
+        if let open, open.isReverse { open.end(.broken("the peer has connected again")) }
         dialNow()
     }
 
@@ -208,18 +235,16 @@ final class PeerLink: DialedConnectionOwner {
         failureDetector.disconnected(isAnotherOpen: isOpen)
         // Dialing at once distinguishes a dead process from a lost connection.
         dialNow()
+        scheduleOffer()
         links.event(.linkLost(member, .incoming))
     }
 
     /// Closes the link without reporting any event.
     func close() {
         isClosed = true
-        switch phase {
-        case .waiting(let task): task.cancel()
-        case .dialing(let connection), .open(let connection, _): connection.abandon()
-        case .idle: break
-        }
-        phase = .idle
+        becomeIdle()
+        offerDelay?.cancel()
+        (offerDelay, offers) = (nil, [:])
         dropQueuedMessages()
         let incoming = incoming
         self.incoming = nil

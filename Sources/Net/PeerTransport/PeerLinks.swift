@@ -9,8 +9,8 @@ import TLS
 /// The transport between this member and all its peers. It may lose, duplicate and reorder messages, never blocks, and makes no
 /// protocol decisions.
 ///
-/// Each member dials every other one for its outbound messages; snapshots use separate connections. Confined to `loop`. The owner
-/// must call `close()`.
+/// Each member dials every other one for its outbound messages; snapshots use separate connections. A member that cannot be dialed
+/// opens these connections for its peers (`PeerLink+Reverse.swift`). Confined to `loop`. The owner must call `close()`.
 package final class PeerLinks {
     package let loop: any EventLoop
     package let identity: PeerIdentity
@@ -24,7 +24,7 @@ package final class PeerLinks {
     /// The snapshot that is being received or awaits the owner's reply.
     var receiver: SnapshotReceiver?
 
-    private var peers: [MemberID: PeerLink] = [:]
+    private(set) var peers: [MemberID: PeerLink] = [:]
     /// The entries of `peers` that are not in the local membership, such as members added while this one was down. They get
     /// responses while they stay connected, because one may be the leader, the only source of the new membership.
     private var unknownPeers: Set<MemberID> = []
@@ -58,20 +58,17 @@ package final class PeerLinks {
     /// The value for `Listener.secondaryProtocol` on the peer port.
     package var secondaryProtocol: SecondaryProtocol {
         SecondaryProtocol(preface: Handshake.preface) { [weak self] channel, _ in
-            guard let self, !self.isClosed,
-                self.accepted.count < PeerLimits.maxAcceptedConnections || self.evictHandshakingConnection()
-            else {
-                throw ChannelError.operationUnsupported
-            }
-            let connection = AcceptedConnection(links: self)
-            self.accepted[ObjectIdentifier(connection)] = connection
-            do {
-                try channel.pipeline.syncOperations.addHandler(connection)
-            } catch {
-                self.accepted[ObjectIdentifier(connection)] = nil
-                throw error
-            }
+            guard let self else { throw ChannelError.operationUnsupported }
+            try self.add(AcceptedConnection(links: self), to: channel)
         }
+    }
+
+    func add(_ connection: AcceptedConnection, to channel: any Channel) throws {
+        guard !isClosed, accepted.count < PeerLimits.maxAcceptedConnections || evictHandshakingConnection() else {
+            throw ChannelError.operationUnsupported
+        }
+        try channel.pipeline.syncOperations.addHandler(connection)
+        accepted[ObjectIdentifier(connection)] = connection
     }
 
     /// Closes the oldest connection that has not completed its handshake, to admit a new one.
@@ -112,7 +109,9 @@ package final class PeerLinks {
             for connection in accepted.values where connection.member == member { connection.close() }
             logRateLimiter.reset(member)
         }
-        for connection in accepted.values where removed.contains(connection.member) { connection.close() }
+        for connection in accepted.values where connection.member != .none && removed.contains(connection.member) {
+            connection.close()
+        }
         for (member, urls) in wanted {
             let link = peers[member] ?? PeerLink(member: member, links: self)
             if peers[member] == nil {
@@ -196,9 +195,7 @@ package final class PeerLinks {
         completion: @escaping (SnapshotOutcome) -> Void
     ) {
         guard !isClosed else { return completion(.failed("stopped")) }
-        let sender = SnapshotSender(
-            links: self, to: member, urls: peers[member]?.urls ?? [], header, source: source, bytesPerSecond: bytesPerSecond,
-            completion)
+        let sender = SnapshotSender(links: self, to: member, header, source: source, bytesPerSecond: bytesPerSecond, completion)
         senders[ObjectIdentifier(sender)] = sender
         sender.start()
     }
@@ -239,6 +236,12 @@ package final class PeerLinks {
             return HandshakeRejection(.toMismatch, "to field mismatch")
         }
         return handlers.accept(handshake)
+    }
+
+    /// The outbound connection that is to adopt the reverse connection of a validated peer; nil declines it.
+    func connection(accepting offer: Handshake) -> DialedConnection? {
+        if offer.purpose == .reverseMessages { return peers[offer.from]?.acceptReverseConnection() }
+        return senders.values.filter { $0.member == offer.from }.compactMap(\.connection).first(where: \.awaitsReverseConnection)
     }
 
     func inboundStreamOpened(_ connection: AcceptedConnection) { peers[connection.member]?.incomingBegan(connection) }
@@ -300,6 +303,7 @@ package final class PeerLinks {
         second += 1
         for link in peers.values { link.checkAndPing() }
         for connection in accepted.values { connection.checkDeadline() }
+        for link in peers.values { link.offerIfUnheard() }
         for sender in senders.values { sender.checkDeadline() }
         receiver?.checkDeadline()
     }

@@ -7,6 +7,10 @@ package enum PeerLogEvent: Equatable, Sendable {
     case inactive(MemberID, reason: String)
     /// Connecting or the handshake failed.
     case unreachable(MemberID, url: String, reason: String)
+    /// An HTTP server has answered the handshake. A proxy that is written in Go answers exactly as etcd does.
+    case answeredWithHTTP(MemberID, url: String, mayBeEtcd: Bool)
+    /// The outbound stream is a connection that the peer has dialed.
+    case reversed(MemberID)
     case unusableURL(MemberID, url: String, reason: String)
     /// This member rejected the peer's handshake.
     case rejected(Handshake, HandshakeRejection, local: PeerIdentity)
@@ -38,6 +42,8 @@ package enum PeerLogEvent: Equatable, Sendable {
             .snapshotResumed:
             .info
         case .inactive, .unreachable, .protocolViolation, .queueFull, .snapshotSent, .snapshotReceiveFailed: .warning
+        case .answeredWithHTTP, .reversed: .warning
+        case .rejectedBy(_, let rejection, _, _) where rejection.reason == .busy: .info
         case .unusableURL, .rejected, .rejectedBy, .misdirected, .unsendable, .rejectedEntry: .error
         }
     }
@@ -51,6 +57,7 @@ package enum PeerLogEvent: Equatable, Sendable {
             .snapshotReceiving(let member, _, _), .snapshotReceived(let member, _, _), .snapshotReceiveFailed(let member, _):
             member
         case .rejectedEntry(let member, _), .snapshotProgress(let member, _, _, _), .snapshotResumed(let member, _, _): member
+        case .answeredWithHTTP(let member, _, _), .reversed(let member): member
         case .rejected(let handshake, _, _): handshake.from
         }
     }
@@ -60,6 +67,13 @@ package enum PeerLogEvent: Equatable, Sendable {
         case .active(let member): "peer \(member) became active"
         case .inactive(let member, let reason): "peer \(member) became inactive (\(reason))"
         case .unreachable(let member, let url, let reason): "failed to reach peer \(member) at \(url): \(reason)"
+        case .answeredWithHTTP(let member, let url, let mayBeEtcd):
+            "peer \(member) at \(url) answers with HTTP, and not with etclite's peer protocol; "
+                + (mayBeEtcd ? "if it runs etcd, import it, and otherwise " : "")
+                + "make the proxy in front of it forward TCP instead of HTTP"
+        case .reversed(let member):
+            "sending to peer \(member) on a connection that it has opened, because dialing it has not succeeded; if that is not "
+                + "intended, check its peer URLs, its --listen-peer-urls and the firewall"
         case .unusableURL(let member, let url, let reason): "cannot use the URL \(url) of peer \(member): \(reason)"
         case .rejected(let handshake, let rejection, let local):
             switch rejection.reason {
@@ -125,6 +139,8 @@ package enum PeerLogEvent: Equatable, Sendable {
         case .unsendable: 7
         case .queueFull: 8
         case .rejectedEntry: 9
+        case .answeredWithHTTP: 10
+        case .reversed: 11
         }
     }
 }

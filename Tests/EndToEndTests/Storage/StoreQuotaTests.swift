@@ -67,6 +67,24 @@ struct StoreQuotaTests {
         #expect(try client.put("/after", "1") != nil)
     }
 
+    @Test func alarmWithoutAMemberIsKeptAndEnforcedUntilItIsDisarmed() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        _ = try V3JSONClient(port: server.port).call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE"])
+        try server.stop()
+        #expect(try Program.etcliteutl("check", testDir("data")).succeeded)
+        try server.restart()
+        let client = V3JSONClient(port: server.port)
+        #expect(try client.call("maintenance/alarm", [:])?["alarms"] as? [[String: String]] == [["alarm": "NOSPACE"]])
+        #expect(try (client.call("cluster/member/list", [:])?["members"] as? [Any])?.count == 1)
+        #expect(try client.put("/a", "1") == nil)
+        let disarm = try Run(
+            Program.client, ["--endpoints", "http://127.0.0.1:\(server.port)", "alarm", "disarm"],
+            environment: ["ETCDCTL_API": "3"])
+        #expect(disarm.text.hasPrefix("alarm:NOSPACE"), "\(disarm.text)")
+        #expect(try client.put("/a", "1") != nil)
+    }
+
     @Test func rejectedLargeWriteRaisesTheAlarmWhileSpaceRemains() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--quota-backend-bytes", "1500000"])

@@ -4,7 +4,7 @@ import Synchronization
 /// TCP proxies in front of the members' peer ports that inject faults: dropped connections, stalls and delays.
 ///
 /// A member sends its messages on connections that it dials, and receives only acknowledgements on them. A fault from one member
-/// to another therefore applies to the connections that the first one dialed.
+/// to another therefore applies to the connections that the first one dialed, and to the reverse connections that the second one did.
 final class FaultNetwork: Sendable {
     enum Fault: Equatable, Sendable {
         /// Existing connections are closed, and new ones are closed immediately.
@@ -13,6 +13,8 @@ final class FaultNetwork: Sendable {
         case stall
         /// Bytes are delivered late.
         case delay(milliseconds: UInt32)
+        /// New connections of the peer protocol get the response of an HTTP proxy.
+        case httpOnly
     }
 
     private struct MemberPair: Hashable {
@@ -22,6 +24,7 @@ final class FaultNetwork: Sendable {
 
     private struct State {
         var faults: [MemberPair: Fault] = [:]
+        var httpProxies: Set<String> = []
         var names: [UInt64: String] = [:]
         /// The port that each member's proxy forwards to.
         var targets: [String: UInt16] = [:]
@@ -66,7 +69,7 @@ final class FaultNetwork: Sendable {
         state.withLock { $0.faults[MemberPair(from: from, to: to)] = fault }
         if fault == .cut {
             let all = connections.withLock { Array($0.values) }
-            for connection in all where connection.to == to && name(of: connection) == from { connection.close() }
+            for connection in all where direction(of: connection) == MemberPair(from: from, to: to) { connection.close() }
         }
     }
 
@@ -85,6 +88,9 @@ final class FaultNetwork: Sendable {
         state.withLock { $0.targets[name] = target }
         for connection in connections.withLock({ Array($0.values) }) where connection.to == name { connection.close() }
     }
+
+    /// Makes the proxies of these members, and no others, pass only HTTP.
+    func setHTTPProxies(_ names: Set<String>) { state.withLock { $0.httpProxies = names } }
 
     func heal() { state.withLock { $0.faults = [:] } }
 
@@ -106,9 +112,15 @@ final class FaultNetwork: Sendable {
         return state.withLock { $0.names[id] }
     }
 
+    private func direction(of connection: ProxiedConnection) -> MemberPair? {
+        guard let dialer = name(of: connection) else { return nil }
+        return connection.isReverse ? MemberPair(from: connection.to, to: dialer) : MemberPair(from: dialer, to: connection.to)
+    }
+
     private func fault(of connection: ProxiedConnection) -> Fault? {
-        guard let from = name(of: connection) else { return nil }
-        return state.withLock { $0.faults[MemberPair(from: from, to: connection.to)] }
+        if state.withLock({ $0.httpProxies.contains(connection.to) }) { return .httpOnly }
+        guard let direction = direction(of: connection) else { return nil }
+        return state.withLock { $0.faults[direction] }
     }
 }
 
@@ -135,6 +147,7 @@ private final class ProxiedConnection: Sendable {
 
     private struct State {
         var dialerID: UInt64?
+        var isReverse = false
         var upstream: SharedSocket?
         var isClosed = false
     }
@@ -149,6 +162,7 @@ private final class ProxiedConnection: Sendable {
 
     /// The ID of the dialing member; nil if the dialer is not a member or has not sent its handshake yet.
     var dialerID: UInt64? { state.withLock { $0.dialerID } }
+    var isReverse: Bool { state.withLock { $0.isReverse } }
 
     func close() {
         let upstream = state.withLock { state in
@@ -166,7 +180,13 @@ private final class ProxiedConnection: Sendable {
         defer { close() }
         guard let first = try? downstream.socket.receive(), !first.isEmpty else { return }
         let id = Self.dialerID(first)
-        state.withLock { $0.dialerID = id }
+        // The byte is the purpose of the handshake.
+        let isReverse = id != nil && first[26] >= 3
+        state.withLock { ($0.dialerID, $0.isReverse) = (id, isReverse) }
+        if id != nil, fault() == .httpOnly {
+            try? downstream.socket.send(Array("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n".utf8))
+            return
+        }
         guard fault() != .cut, let socket = try? Socket(connectingTo: target, timeoutSeconds: 0) else { return }
         let upstream = SharedSocket(socket)
         state.withLock { $0.upstream = upstream }

@@ -233,7 +233,7 @@ struct EtcdMigrationTests {
             "etcdctl",
             [
                 "snapshot", "restore", testDir("there.db"), "--data-dir", etcd.directory, "--name", "etcd", "--initial-cluster",
-                "etcd=\(etcd.peerURL)",
+                "etcd=\(etcd.peerURL)", "--initial-cluster-token", "after-etclite-1",
                 "--initial-advertise-peer-urls", etcd.peerURL,
             ], environment: environment)
         #expect(restoration.termination == .exit(0), "\(restoration.text)")

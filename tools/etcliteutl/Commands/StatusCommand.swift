@@ -147,7 +147,7 @@ private struct StatusJSON: Encodable {
         case .process(let pid): server = ServerJSON(running: true, pid: pid)
         case .unknown: server = ServerJSON(running: nil, pid: nil)
         }
-        members = status.members.map {
+        members = status.members.filter { $0.id.value != 0 }.map {
             MemberJSON(
                 id: $0.id.description, name: $0.name, peerURLs: $0.peerURLs, clientURLs: $0.clientURLs,
                 learner: $0.isLearner, removed: $0.isRemoved)

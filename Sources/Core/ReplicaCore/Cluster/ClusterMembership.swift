@@ -58,8 +58,8 @@ struct ClusterMembership {
     }
 
     private static func alarms(of members: [Member]) -> [MemberAlarm] {
-        members.filter { !$0.isRemoved }.flatMap { member in
-            member.alarms.map { MemberAlarm(member: member.id.value, kind: $0 == .noSpace ? .noSpace : .corrupt) }
+        members.flatMap { member in
+            member.activeAlarms.map { MemberAlarm(member: member.id.value, kind: $0 == .noSpace ? .noSpace : .corrupt) }
         }
     }
 

@@ -48,6 +48,6 @@ struct LogAlarms: Sendable {
         for (_, change) in unapplied where MembershipRules.rejection(of: change, in: members) == nil {
             members = MembershipRules.applying(change, to: members)
         }
-        raised = members.filter { !$0.isRemoved }.flatMap(\.alarms)
+        raised = members.flatMap(\.activeAlarms)
     }
 }

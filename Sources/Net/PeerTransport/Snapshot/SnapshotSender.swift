@@ -32,16 +32,16 @@ final class SnapshotSender: DialedConnectionOwner {
     private static let maxMarks = 1024
     private static let progressIntervalSeconds = 30
 
+    let member: MemberID
     private let links: PeerLinks
-    private let member: MemberID
-    private let urls: [HTTPURL]
     private let source: CopySource
     private let bytesPerSecond: Int?
     private let chunkBytes: Int
     private let completion: (SnapshotOutcome) -> Void
     private var header: SnapshotHeader
     private var phase = Phase.disconnected
-    private var urlIndex = 0
+    /// The rest of the current pass over `PeerLink.snapshotRoutes`.
+    private var routes: [HTTPURL?] = []
     private var isReading = false
     /// Chunks that the kernel has not accepted yet.
     private var unsentChunks = 0
@@ -57,13 +57,11 @@ final class SnapshotSender: DialedConnectionOwner {
     private var silentSeconds = 0
 
     init(
-        links: PeerLinks, to member: MemberID, urls: [HTTPURL], _ header: SnapshotHeader, source: CopySource,
-        bytesPerSecond: Int?,
+        links: PeerLinks, to member: MemberID, _ header: SnapshotHeader, source: CopySource, bytesPerSecond: Int?,
         _ completion: @escaping (SnapshotOutcome) -> Void
     ) {
         self.links = links
         self.member = member
-        self.urls = urls
         self.header = header
         self.header.bytes = source.size
         self.source = source
@@ -74,10 +72,16 @@ final class SnapshotSender: DialedConnectionOwner {
     }
 
     func start() {
-        guard urls.indices.contains(urlIndex) else { return end(.failed("no URL is known for member \(member)")) }
-        let connection = DialedConnection(.snapshot, to: member, at: urls[urlIndex], links: links, owner: self)
+        routes = links.peers[member]?.snapshotRoutes ?? []
+        guard !routes.isEmpty else { return end(.failed("no URL is known for member \(member)")) }
+        tryNextRoute()
+    }
+
+    private func tryNextRoute() {
+        let connection = DialedConnection(.snapshot, to: member, at: routes.removeFirst(), links: links, owner: self)
         phase = .dialing(connection)
         connection.start()
+        if connection.isReverse { links.peers[member]?.sendSnapshotWaiting() }
     }
 
     func connectionOpened(_ connection: DialedConnection) {
@@ -194,8 +198,7 @@ final class SnapshotSender: DialedConnectionOwner {
     func connectionEnded(_ connection: DialedConnection, _ reason: ConnectionEnd) {
         switch phase {
         case .dialing:
-            urlIndex += 1
-            if case .notConnected = reason, urlIndex < urls.count { return start() }
+            if !routes.isEmpty { return tryNextRoute() }
             if case .rejected(let rejection, let peerCluster, _) = reason {
                 links.logEvent(.rejectedBy(member, rejection, peerCluster: peerCluster, local: links.identity))
                 return end(.failed(reason.text))
@@ -210,7 +213,7 @@ final class SnapshotSender: DialedConnectionOwner {
     private func interrupt(_ reason: String) {
         guard canPeerResume, interruption?.seconds ?? 0 < links.limits.transferResumeSeconds else { return end(.failed(reason)) }
         let broken = connection
-        (phase, urlIndex, interruption) = (.disconnected, 0, interruption ?? (sent.offset, 0))
+        (phase, interruption) = (.disconnected, interruption ?? (sent.offset, 0))
         broken?.abandon()
     }
 
@@ -231,7 +234,7 @@ final class SnapshotSender: DialedConnectionOwner {
         if silentSeconds > links.limits.transferIdleTimeoutSeconds { interrupt("timed out waiting for the peer") }
     }
 
-    private var connection: DialedConnection? {
+    var connection: DialedConnection? {
         switch phase {
         case .disconnected, .finished: nil
         case .dialing(let connection), .offering(let connection), .streaming(let connection), .awaitingReply(let connection):

@@ -149,7 +149,7 @@ struct OpenedStores: @unchecked Sendable {
         let before = stateMachine.members
         try log.applyCommitted(to: stateMachine, in: stateWriter)
         for member in stateMachine.members
-        where member.isRemoved && !before.contains(where: { $0.id == member.id && $0.isRemoved }) {
+        where member.isRemoved && member.id != .none && !before.contains(where: { $0.id == member.id && $0.isRemoved }) {
             logEvent(.memberRemoved(member.id, cluster: log.identity.cluster))
         }
     }

@@ -1,3 +1,5 @@
+import HTTPTransport
+import NIOConcurrencyHelpers
 import NIOCore
 
 /// Checks with a quorum of the initial members that this member may bootstrap, before it creates a Raft log.
@@ -5,15 +7,19 @@ import NIOCore
 /// A former member that lost its data directory looks like a new one, but must not vote again under its old ID. The other members
 /// recognise it by its published client URLs. So an initial member waits until enough others have responded to form a majority
 /// with it. Without them there could be no leader anyway.
+///
+/// A member that cannot be dialed cannot respond. So each also tells the others that it waits, which is all that it would respond.
 struct BootstrapQuorum: Sendable {
     let bootstrap: BootstrapCluster
     let client: PeerClient
     let log: @Sendable (String) -> Void
+    /// The other members that have said that they wait.
+    fileprivate let waiting = NIOLockedValueBox(Set<UInt64>())
 
     /// The number of other members that must have responded.
     var requiredResponses: Int { bootstrap.members.count / 2 }
 
-    private var others: [BootstrapCluster.Member] { bootstrap.members.filter { $0.id != bootstrap.localID } }
+    fileprivate var others: [BootstrapCluster.Member] { bootstrap.members.filter { $0.id != bootstrap.localID } }
 
     /// Blocks until the cluster may be bootstrapped.
     ///
@@ -84,9 +90,34 @@ struct BootstrapQuorum: Sendable {
     private func query(of member: BootstrapCluster.Member) async -> (url: String, cluster: RunningCluster)? {
         for url in member.peerURLs {
             guard var cluster = try? await client.cluster(at: url, seconds: 1) else { continue }
-            do { cluster.isImported = try await client.importVote(at: url, seconds: 1) != nil } catch { continue }
+            do {
+                cluster.isImported = try await client.importVote(at: url, seconds: 1) != nil
+                if !cluster.isBootstrapped { _ = try await client.get(waitingPath(of: bootstrap.localID), at: url, 1) }
+            } catch { continue }
             return (url, cluster)
         }
-        return nil
+        guard waiting.withLockedValue({ $0.contains(member.id) }), let url = member.peerURLs.first else { return nil }
+        return (url, RunningCluster(clusterID: bootstrap.clusterID, members: []))
+    }
+
+    fileprivate func waitingPath(of member: UInt64) -> String {
+        "/etclite/bootstrap/\(MemberIdentity.text(bootstrap.clusterID))/\(MemberIdentity.text(member))"
+    }
+}
+
+/// Records on the peer port which other initial members wait for a quorum.
+final class BootstrapQuorumHandler: HTTPResponder {
+    private let quorum: BootstrapQuorum
+    private let next: any HTTPResponder
+
+    /// - Parameter next: Serves all other requests.
+    init(_ quorum: BootstrapQuorum, next: any HTTPResponder) { (self.quorum, self.next) = (quorum, next) }
+
+    func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
+        guard let member = quorum.others.first(where: { quorum.waitingPath(of: $0.id) == request.target }) else {
+            return next.respond(to: request, on: exchange)
+        }
+        quorum.waiting.withLockedValue { _ = $0.insert(member.id) }
+        exchange.respond(.ok, nil)
     }
 }

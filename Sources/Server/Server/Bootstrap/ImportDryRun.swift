@@ -1,12 +1,18 @@
 import Glibc
+import NIOCore
+import NIOPosix
+import PeerTransport
 import Raft
 import Recovery
 import StorageFiles
+import TLS
 
 /// `--import-etcd-dry-run`: reports what `--import-etcd` would do on this member. It binds no port, and writes only in `TMPDIR`.
 struct ImportDryRun {
     private let configuration: ServerConfiguration
     private var isRejected = false
+    /// Nil if the certificates are invalid.
+    private var peerTLS: TLSPolicy?
 
     /// Prints the report, and returns the exit status: 0 if nothing rejects the import, 1 if something does, 3 if that is unknown.
     static func run(_ configuration: ServerConfiguration, notices: [StartupLogEvent]) -> Int32 {
@@ -46,10 +52,10 @@ struct ImportDryRun {
         defer { withExtendedLifetime(scratch) {} }
         var elsewhere = configuration
         elsewhere.dataDirectory = scratch.path
-        do { _ = try Certificates(elsewhere) } catch { reject(error.reason) }
+        do { peerTLS = try Certificates(elsewhere).peers } catch { reject(error.reason) }
     }
 
-    private mutating func checkDirectory() throws(StorageError) {
+    private mutating func checkDirectory() throws {
         let directory = DataDirectory(path: configuration.dataDirectory)
         guard directory.holdsEtcdFiles else {
             if directory.isInitialised { return reject("\(directory.path) already has etclite's data; give etcd's --data-dir") }
@@ -70,8 +76,65 @@ struct ImportDryRun {
         case .imported(let rehearsal):
             convertedBytes = rehearsal.stateBytes
             checkData(rehearsal)
+            try checkPeers(rehearsal.vote)
+            reportBackups()
             reportDowntime(rehearsal)
         }
+    }
+
+    /// Sends the peer handshake to every member, including this one. A member that is down or cannot be dialed does not reject the
+    /// import, and neither does an HTTP proxy in front of only one of two members.
+    private mutating func checkPeers(_ vote: ImportVote) throws {
+        guard vote.memberIDs.count > 1, !configuration.forceNewCluster, let peerTLS else { return }
+        let client = PeerClient(
+            loop: MultiThreadedEventLoopGroup.singleton.next(), tls: peerTLS,
+            localAddress: configuration.peerConnections.localAddress)
+        // The transport does not dial its own ID.
+        let stranger = ImportVote(cluster: vote.cluster, member: ~vote.member, log: vote.log, memberIDs: [])
+        let probe = try HandshakeProbe(as: stranger, client: client) { _ in }
+        defer { probe.close() }
+        let peers = vote.log.peers.filter { vote.memberIDs.contains($0.id) }
+        probe.dial(peers)
+        func isPending(_ peer: ImportVote.Peer) -> Bool {
+            !probe.findings.reached.contains(peer.id) && probe.findings.failures(of: peer.id).count < peer.peerURLs.count
+        }
+        let deadline = ContinuousClock.now + .seconds(20)
+        while peers.contains(where: isPending), ContinuousClock.now < deadline { usleep(10_000) }
+
+        let findings = probe.findings
+        var proxied: Set<UInt64> = []
+        for peer in peers {
+            let (name, failures) = (ImportElection.name(peer.id, peers), findings.failures(of: peer.id))
+            let mayBeEtcd = failures.compactMap { event -> Bool? in
+                if case .answeredWithHTTP(_, _, let mayBeEtcd) = event { mayBeEtcd } else { nil }
+            }
+            if findings.reached.contains(peer.id) || mayBeEtcd.contains(true) {
+                report("peer", "\(name) can be dialed")
+            } else if mayBeEtcd.isEmpty {
+                let reason = failures.first?.text ?? "\(name) does not respond"
+                report(
+                    "warning", "\(reason). The import needs a majority whose members can dial each other; check that there is one"
+                )
+            } else {
+                proxied.insert(peer.id)
+                report(
+                    "warning", "an HTTP proxy answers for \(name), and will not pass etclite's peer protocol; make it forward TCP"
+                )
+            }
+        }
+        let usable = vote.memberIDs.filter { $0 == vote.member || !proxied.contains($0) }
+        if proxied.contains(vote.member), !ImportComparison(vote, others: []).isMajority(usable) {
+            reject(
+                "HTTP proxies separate this member from a majority; make them forward TCP, or give the members direct peer URLs")
+        }
+    }
+
+    private func reportBackups() {
+        if configuration.sendsEtcdSnapshots { return }
+        report(
+            "backups",
+            "`etcdctl snapshot save` will fetch etclite's format; if an existing job checks or restores that file with etcd's own "
+                + "tools, add --snapshot-format etcd")
     }
 
     private mutating func checkSpace(_ site: ImportSite, converted: Int) {
@@ -108,6 +171,6 @@ struct ImportDryRun {
             "downtime",
             "an estimated \(seconds(estimate)), plus the time to stop etcd, start etclite, and send the converted data to the others"
         )
-        report("unchecked", "whether the members reach each other, and have equal data; repeat the dry run on each")
+        report("unchecked", "whether the others reach this member, and have equal data; repeat the dry run on each")
     }
 }

@@ -4,7 +4,9 @@ import HTTPTransport
 import Logging
 import Manual
 import Members
+import NIOConcurrencyHelpers
 import NIOCore
+import PeerTransport
 import Raft
 import Recovery
 import ReplicaCore
@@ -18,9 +20,13 @@ struct ImportElection {
     let files: InPlaceImport
     let client: PeerClient
     let configuration: ServerConfiguration
-    /// Makes a vote visible on the peer port.
-    let publish: (ImportVote) throws -> Void
+    /// Installs the handler of HTTP requests on the peer port. Runs on the event loop.
+    let serve: @Sendable (any HTTPResponder) -> Void
+    /// Likewise for the peer protocol.
+    let listen: @Sendable (SecondaryProtocol) -> Void
 
+    /// Whether anybody has fetched this member's vote.
+    private let isVoteRead = NIOLockedValueBox(false)
     private let log = Logger(label: "import")
     private var isForced: Bool { configuration.forceNewCluster }
 
@@ -33,6 +39,8 @@ struct ImportElection {
             return try files.takeOver(with: files.vote)
         }
         var (poll, others, isDisputed) = (makePoll(), [ImportVote](), false)
+        let probe = try HandshakeProbe(as: files.vote, client: client, listen: listen)
+        defer { probe.close() }
         try publish(files.vote(answering: []))
         while true {
             let fresh = try poll.votes()
@@ -42,10 +50,15 @@ struct ImportElection {
             try publish(vote)
             let source = others.compactMap(\.source).first
             if let source { try requireAdmission(by: source, asking: poll.urls) }
+            probe.dial(others, besides: vote)
             let comparison = ImportComparison(vote, others: others)
             isDisputed = false
             switch comparison.verdict {
             case .proceed:
+                if let obstacle = networkObstacle(probe.findings, comparison, others) {
+                    try poll.pause(obstacle.text, level: obstacle.level, after: .seconds(1))
+                    continue
+                }
                 if source != nil {
                     vote.update(with: others)
                 } else if vote.memberIDs.count > 1 {
@@ -78,6 +91,37 @@ struct ImportElection {
                         + "majority confirms either; etcd's files are still in place here. \(remedy)", level: .error)
             }
         }
+    }
+
+    private func publish(_ vote: ImportVote) throws {
+        try client.loop.submit { [serve, isVoteRead] in
+            serve(ImportVoteHandler(vote, next: BootstrapHandler()) { isVoteRead.withLockedValue { $0 = true } })
+        }.wait()
+    }
+
+    /// The reason for which the network could keep this member from serving after the import; nil if there is none.
+    private func networkObstacle(_ findings: HandshakeProbe.Findings, _ comparison: ImportComparison, _ others: [ImportVote])
+        -> (text: String, level: Logger.Level)?
+    {
+        let (own, responding) = (files.vote.member, others.map(\.member).sorted())
+        if comparison.isMajority([own]) { return nil }
+        let isDecided = others.contains { $0.source != nil }
+        let reached = responding.filter(findings.reached.contains)
+        guard isDecided ? !reached.isEmpty : comparison.isMajority(reached + [own]) else {
+            let failures = responding.filter { !reached.contains($0) }.flatMap { findings.failures(of: $0) }.map(\.text)
+            if failures.isEmpty { return ("waiting for the peer handshake with the other members", .notice) }
+            let text = """
+                the other members respond to HTTP, but not to the peer handshake: \(failures.joined(separator: ". ")). etcd's files \
+                are still in place here. Let TCP connections through to the peer ports unchanged, or stop etclite and start etcd again
+                """
+            return (text, .error)
+        }
+        if isDecided || isVoteRead.withLockedValue({ $0 }) { return nil }
+        let text = """
+            no member has reached this one's peer port, so it waits until a majority has imported without it; etcd's files are still \
+            in place here. If the others are no majority, open that port to them for the import
+            """
+        return (text, .warning)
     }
 
     static var alarmError: StartupError {
@@ -130,6 +174,9 @@ struct ImportElection {
 
     private func elect() throws -> ImportVote.Source {
         var (poll, others) = (makePoll(), [ImportVote]())
+        // A member that cannot dial this one may still wait for a handshake.
+        let probe = try HandshakeProbe(as: files.vote, client: client, listen: listen)
+        defer { probe.close() }
         try publish(files.vote)
         while true {
             var vote = files.vote(answering: others)
@@ -140,6 +187,7 @@ struct ImportElection {
                 try publish(vote)
             }
             if let source = vote.source { return source }
+            probe.dial(others, besides: vote)
             if poll.rounds > 0 {
                 try poll.pause(silence(of: vote, others) ?? "waiting for the members to agree on the most recent log")
             }
@@ -192,7 +240,7 @@ struct ImportElection {
             + "etclite with --import-etcd. If a majority is lost for good, start one member with --force-new-cluster as well"
     }
 
-    private static func name(_ id: UInt64, _ peers: [ImportVote.Peer]) -> String {
+    static func name(_ id: UInt64, _ peers: [ImportVote.Peer]) -> String {
         let peer = peers.first { $0.id == id }
         let details = ([peer?.name ?? ""] + (peer?.peerURLs ?? [])).filter { !$0.isEmpty }.joined(separator: " at ")
         return "member \(MemberID(id)) (\(details))"
@@ -217,7 +265,7 @@ private struct VotePoll {
     private let client: PeerClient
     private(set) var urls: Set<String>
     private(set) var rounds = 0
-    private var reported = (status: "", time: ContinuousClock.now)
+    private var report = (status: "", due: ContinuousClock.now)
 
     /// Bounds the addresses that other members can make this one poll.
     private static let maxURLs = 256
@@ -238,10 +286,13 @@ private struct VotePoll {
     }
 
     /// Waits for the next round, and logs the reason from time to time.
-    mutating func pause(_ status: String, level: Logger.Level = .notice) throws {
-        if status != reported.status || reported.time.duration(to: .now) > .seconds(30) {
+    ///
+    /// - Parameter delay: The time for which the reason must last before it is logged.
+    mutating func pause(_ status: String, level: Logger.Level = .notice, after delay: Duration = .zero) throws {
+        if status != report.status { report = (status, ContinuousClock.now + delay) }
+        if report.due <= ContinuousClock.now {
             Logger(label: "import").log(level: level, "\(status)")
-            reported = (status, .now)
+            report.due = ContinuousClock.now + .seconds(30)
         }
         // Poll fast at first, because members usually start together and clients are waiting; then back off.
         try client.pause(milliseconds: rounds < 200 ? 20 : 250)
@@ -285,15 +336,17 @@ final class ImportVoteHandler: HTTPResponder {
 
     private let body: ByteBuffer
     private let next: any HTTPResponder
+    private let onRead: () -> Void
 
     /// - Parameter next: Serves all other requests.
-    init(_ vote: ImportVote, next: any HTTPResponder) {
+    init(_ vote: ImportVote, next: any HTTPResponder, onRead: @escaping () -> Void = {}) {
         body = ByteBuffer(bytes: (try? JSONEncoder().encode(vote)) ?? Data())
-        self.next = next
+        (self.next, self.onRead) = (next, onRead)
     }
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         guard request.verb == .get, request.target == Self.path else { return next.respond(to: request, on: exchange) }
+        onRead()
         exchange.respond(.ok, .json, body: body)
     }
 }

@@ -86,9 +86,9 @@ final class ServerLifecycle: @unchecked Sendable {
             reloader.hooks.append { certificates.reload() }
             if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
             let imported = try configuration.openImport(in: directory).map { files in
-                ImportElection(files: files, client: peerClient, configuration: configuration) { vote in
-                    try self.loop.submit { handlers.value.peers.open(ImportVoteHandler(vote, next: BootstrapHandler())) }.wait()
-                }
+                ImportElection(
+                    files: files, client: peerClient, configuration: configuration, serve: { handlers.value.peers.open($0) },
+                    listen: { self.peerListener?.secondaryProtocol = $0 })
             }
             if !directory.isInitialised, imported == nil {
                 // Discover before writing anything: a process that falls back to a proxy must not leave a member directory
@@ -381,8 +381,11 @@ final class ServerLifecycle: @unchecked Sendable {
             try discovered.map { found throws(StartupError) in try configuration.bootstrapCluster(found.cluster) }
             ?? configuration.bootstrapCluster()
         guard bootstrap.members.count > 1 else { return bootstrap }
-        try loop.submit { handlers.value.peers.open(PeerHandler(bootstrap, configuration: self.api)) }.wait()
-        try BootstrapQuorum(bootstrap: bootstrap, client: client) { log.notice("\($0)") }.waitForQuorum()
+        let quorum = BootstrapQuorum(bootstrap: bootstrap, client: client) { log.notice("\($0)") }
+        try loop.submit {
+            handlers.value.peers.open(BootstrapQuorumHandler(quorum, next: PeerHandler(bootstrap, configuration: self.api)))
+        }.wait()
+        try quorum.waitForQuorum()
         return bootstrap
     }
 

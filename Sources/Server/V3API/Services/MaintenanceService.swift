@@ -28,7 +28,7 @@ final class MaintenanceService {
         if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
         if let fault = status.fault { message.errors.append(V3Error(fault).message) }
         message.errors += context.reportedAlarms.map {
-            "memberID:\($0.member) alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") "
+            ($0.member == 0 ? "" : "memberID:\($0.member) ") + "alarm:\($0.kind == .noSpace ? "NOSPACE" : "CORRUPT") "
         }
         completion(.success(message.encoded(context.header)))
     }
@@ -50,13 +50,12 @@ final class MaintenanceService {
                     .success(Self.alarms(context.reportedAlarms.filter { kind == nil || $0.kind == kind }, context.header)))
             }
             guard let kind else { return completion(.success(Self.alarms([], context.header))) }
-            // A request without a member ID applies to the cluster; the alarm is stored with the first member.
-            let member = request.memberID == 0 ? context.replica.members.first?.id ?? 0 : request.memberID
+            let member = request.memberID
             let alarm = MemberAlarm(member: member, kind: kind)
             if case .UNRECOGNIZED = request.action { return completion(.success(Self.alarms([], context.header))) }
             let isRaised = request.action == .activate
-            // An alarm is stored with its member, which must therefore exist.
-            if isRaised, !context.replica.members.contains(where: { $0.id == member }) {
+            // An alarm that names a member is stored with it, so it must exist.
+            if isRaised, member != 0, !context.replica.members.contains(where: { $0.id == member }) {
                 return completion(.failure(.memberNotFound))
             }
             guard isRaised != found.contains(alarm) else {

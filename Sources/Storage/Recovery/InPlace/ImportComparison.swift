@@ -59,7 +59,7 @@ package struct ImportComparison {
 
     package func isMarked(_ member: UInt64) -> Bool { latest.contents.corruptMembers.contains { $0 == member || $0 == 0 } }
 
-    private func isMajority(_ members: [UInt64]) -> Bool {
+    package func isMajority(_ members: [UInt64]) -> Bool {
         latest.log.voterSets.allSatisfy { $0.count(where: members.contains) > $0.count / 2 }
     }
 

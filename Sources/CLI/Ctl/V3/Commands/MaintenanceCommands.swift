@@ -39,7 +39,9 @@ extension V3 {
                 response,
                 simple: {
                     var lines = Lines()
-                    for (member, name) in alarms { lines.add("memberID:\(member) alarm:\(name) ") }
+                    for (member, name) in alarms {
+                        lines.add(member == 0 ? "alarm:\(name) " : "memberID:\(member) alarm:\(name) ")
+                    }
                     return lines
                 },
                 fields: {

@@ -1,0 +1,67 @@
+import HTTPTransport
+import NIOCore
+
+/// Reverse connections, by which two members work together if only one can dial the other.
+///
+/// ```
+///   A, which cannot be dialed                     B
+///       ── dials; handshake for `messages` ──────>     A's messages flow
+///       ── dials; `reverseMessages` ─────────────>     because A hears nothing from B
+///       <───────────── handshake for `messages` ──     unless B has a stream that works
+///       ── reply ────────────────────────────────>     B's messages flow
+/// ```
+///
+/// A snapshot takes the same steps, after B has sent `snapshotWaiting`.
+extension PeerLink {
+    /// Gives the peer time to dial, and then offers it a connection.
+    func scheduleOffer() {
+        offerDelay?.cancel()
+        let link = NIOLoopBound(self, eventLoop: links.loop)
+        offerDelay = links.loop.scheduleTask(in: .milliseconds(Int64(links.limits.reverseDelayMilliseconds))) {
+            link.value.offerDelay = nil
+            link.value.offerIfUnheard()
+        }
+    }
+
+    /// Also called once a second.
+    func offerIfUnheard() {
+        guard isOpen, offerDelay == nil, incoming?.silentSeconds ?? .max >= links.limits.stalledStreamSeconds else { return }
+        offer(.reverseMessages)
+    }
+
+    /// Dials a reverse connection, unless one for this purpose is under way. A failure is left to the next offer, or to the timeout
+    /// of the peer's snapshot.
+    func offer(_ purpose: Handshake.Purpose) {
+        guard offers[purpose]?.isHandshaking != true, let url = open?.url ?? urls.randomElement() else { return }
+        let connection = AcceptedConnection(links: links, expecting: member)
+        offers[purpose] = connection
+        let handshake = Handshake(purpose, from: links.identity, to: member)
+        let bound = NIOLoopBound((links, connection), eventLoop: links.loop)
+        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).whenComplete { result in
+            let (links, connection) = bound.value
+            guard case .success(let channel) = result else { return connection.close() }
+            do {
+                try links.add(connection, to: channel)
+                var first = ByteBuffer(bytes: Handshake.preface)
+                first.writeImmutableBuffer(Frame.wrap(.handshake, handshake.encode))
+                connection.send(first)
+            } catch {
+                channel.close(promise: nil)
+                connection.close()
+            }
+        }
+    }
+
+    /// The URLs to try for a snapshot, where nil stands for a reverse connection. That also follows a dialed stream, which can
+    /// outlast the closing of a firewall.
+    var snapshotRoutes: [HTTPURL?] {
+        var routes: [HTTPURL?] = urls
+        if let open, incoming != nil { routes.insert(nil, at: open.isReverse ? 0 : routes.count) }
+        return routes
+    }
+
+    func sendSnapshotWaiting() {
+        open?.write(Frame.wrap(.snapshotWaiting) { _ in })
+        links.needsFlush(self)
+    }
+}
