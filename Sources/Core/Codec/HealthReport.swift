@@ -2,8 +2,10 @@ import Raft
 
 /// The message by which members learn whether another one could do their job better. Each sends it to all four times a second.
 package struct HealthReport: Equatable, Sendable {
-    /// False while the sender has a fault or is quarantined.
+    /// False while the sender has a fault, is quarantined or is starting.
     package var isServing = true
+    /// Whether the sender can vote and acknowledge entries.
+    package var canWriteLog = true
     /// Whether the receiver's reports reach the sender.
     package var hearsReceiver = true
     package var commit: Index = 0
@@ -18,20 +20,21 @@ package struct HealthReport: Equatable, Sendable {
 
     init?(from reader: inout ByteReader) {
         func readDuration() -> UInt32? { reader.readVarint().flatMap { UInt32(exactly: $0) } }
-        guard let flags = reader.readByte(), flags < 4, let index = reader.readVarint(), let log = readDuration(),
+        guard let flags = reader.readByte(), flags < 8, let index = reader.readVarint(), let log = readDuration(),
             let state = readDuration(), let lag = readDuration()
         else { return nil }
         isServing = flags & 1 != 0
         hearsReceiver = flags & 2 != 0
+        canWriteLog = flags & 4 != 0
         commit = Index(index)
         logMilliseconds = log
         stateMilliseconds = state
         lagMilliseconds = lag
     }
 
-    /// Writes a byte with the two flags, then the numbers as varints.
+    /// Writes a byte with the three flags, then the numbers as varints.
     func write(to writer: inout ByteWriter) {
-        writer.write(UInt8(isServing ? 1 : 0) | (hearsReceiver ? 2 : 0))
+        writer.write(UInt8(isServing ? 1 : 0) | UInt8(hearsReceiver ? 2 : 0) | UInt8(canWriteLog ? 4 : 0))
         writer.writeVarint(commit.value)
         for duration in [logMilliseconds, stateMilliseconds, lagMilliseconds] { writer.writeVarint(UInt64(duration)) }
     }

@@ -64,7 +64,7 @@ package final class V3Services {
         let buffered = BufferedRequestStream(responseStream) { open(caller, responseStream) }
         func catchUpAndBegin() {
             guard authorizer.needsCatchUp(for: caller) else { return buffered.begin() }
-            authorizer.catchUp(for: caller) { if !caller.isCancelled { buffered.begin() } }
+            authorizer.catchUp(for: caller, else: responseStream.finish) { if !caller.isCancelled { buffered.begin() } }
         }
         if needsVerification {
             authorizer.verifyToken(of: caller, catchUpAndBegin)
@@ -286,7 +286,8 @@ package final class V3Services {
         _ completion: @escaping UnaryCompletion
     ) {
         if context.authorizer.needsCatchUp(for: caller) {
-            context.authorizer.catchUp(for: caller) { serve(message, caller, completion) }
+            context.authorizer.catchUp(
+                for: caller, else: { completion(.failure($0)) }, then: { serve(message, caller, completion) })
         } else if context.mayRejectOnStaleState {
             serveWithRetry(message, caller, context.authorizer, serve, completion)
         } else {
@@ -306,7 +307,9 @@ package final class V3Services {
             if isImmediate, case .failure(let error) = result, error.mayBeStale { isRejected = true } else { completion(result) }
         }
         isImmediate = false
-        if isRejected { authorizer.catchUp(for: caller) { serve(message, caller, completion) } }
+        if isRejected {
+            authorizer.catchUp(for: caller, else: { completion(.failure($0)) }, then: { serve(message, caller, completion) })
+        }
     }
 
     /// Registers a unary method whose request is a SwiftProtobuf message.

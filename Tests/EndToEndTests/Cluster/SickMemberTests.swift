@@ -46,7 +46,14 @@ struct SickMemberTests {
         let (v2Watch, v3Watch, reused) = (sick.client(), sick.client(), sick.client())
         _ = try v2Watch.watch("/never", "wait=true")
         try v3Watch.startStream("/v3/watch", json: #"{"create_request":{"key":"bmV2ZXI="}}"#)
-        #expect(try v3Watch.nextChunk()?.contains("created") == true && reused.put("/before", "1").isSuccess)
+        #expect(try v3Watch.nextChunk()?.contains("created") == true)
+        #expect(try reused.put("/before", "1").isSuccess)
+        // One call holds a lock, and another waits for it on the member that will freeze.
+        for lease in [8, 9] { _ = try client.call("lease/grant", ["ID": lease, "TTL": 600]) }
+        _ = try client.call("lock/lock", ["name": "bQ==", "lease": 8])
+        let waiter = ConcurrentRequests()
+        waiter.start("lock", sick.port) { try $0.request("POST", "/v3/lock/lock", json: #"{"name":"bQ==","lease":9}"#) }
+        #expect(try eventually { try V3JSONClient(port: sick.port).range("m/").states.count == 2 })
 
         try disks[slot].whileFrozen {
             #expect(try client.call("lease/grant", ["ID": 1, "TTL": 5]) != nil && client.put("/lock", "held", lease: "1") != nil)
@@ -55,6 +62,7 @@ struct SickMemberTests {
             #expect(eventually(within: 30) { others.contains(where: \.isLeader) })
             #expect(try v2Watch.nextChunk() == nil && v3Watch.nextChunk()?.contains("no connection available") == true)
             #expect(try sick.client().put("/during", "1").text.contains("use another member"))
+            for (_, response) in try waiter.awaitResponses(within: 30) { #expect(response.status == 503, "\(response.text)") }
             #expect(throws: (any Error).self) { try reused.put("/during", "1") }
 
             #expect(try eventually(within: 40) { try client.range("/lock").states.isEmpty })
@@ -70,6 +78,7 @@ struct SickMemberTests {
                 })
         }
         try sick.awaitLog("this member has recovered", within: 60)
+        #expect(try eventually { try client.range("m/").states.count == 1 }, "the failed call has left its key")
         #expect(try status("/readyz", of: sick.port) == 200 && sick.client().put("/after", "1").isSuccess)
         #expect(try cluster.stopAndFindViolations() == [])
     }
@@ -121,7 +130,7 @@ struct SickMemberTests {
         }
         _ = try client.put("/0", "1")
         #expect(try eventually { try flushedKeys(of: slow) == 1 })
-        try disk.whileFrozen {
+        try disk.whileFrozen { () throws in
             for count in 2...5 {
                 #expect(try client.put("/\(count)", "1") != nil && client.range("/").states.count == count)
                 #expect(try eventually { try flushedKeys(of: cluster["c"]) == count })
@@ -144,8 +153,8 @@ struct SickMemberTests {
         let leader = try cluster.leader()
         // The syncs take longer than those of a disk that hangs alone may.
         let delay = ["-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=2800000"]
-        let tracers = try cluster.members.map {
-            try Child("strace", delay + ["-p", "\(try #require($0.child).pid)"], output: testDir($0.name + ".strace"))
+        let tracers = try cluster.members.map { member in
+            try Child("strace", delay + ["-p", "\(member.child?.pid ?? 0)"], output: testDir(member.name + ".strace"))
         }
         #expect(eventually { tracers.allSatisfy { $0.text.contains("attached") } })
         for member in cluster.members { #expect(try member.client().put("/key", "1").isSuccess) }

@@ -38,6 +38,7 @@ struct HealthCheckTests {
     @Test func logThatTheQuorumNeedsHangsOnlyAfterTheRequestTimeout() {
         #expect(findings(.init(log: blocked), ticks: 27, peers: [2]) == .init())
         #expect(findings(.init(log: blocked), ticks: 28, peers: [2]) == .init(log: .hanging))
+        #expect(findings(.init(log: blocked), ticks: 28) { $0.canWriteLog = false } == .init(log: .hanging))
         #expect(findings(.init(log: blocked), ticks: 28) { $0.isServing = false } == .init(log: .hanging))
     }
 

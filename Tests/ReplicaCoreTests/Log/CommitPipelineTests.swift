@@ -85,6 +85,22 @@ struct CommitPipelineTests {
         #expect(status.term == 2 && status.origin.term == 0 && host.applied.isEmpty)
     }
 
+    @Test func memberThatCannotWriteItsStateCampaignsOnceNoOtherHasWon() {
+        let replica = host.makeReplica(voters: 3)
+        replica.start {}
+        replica.receive([.writeStalled(.state, .diskFull)])
+        func run(ticks: Int) {
+            for _ in 0..<ticks {
+                host.monotonic += 250_000_000
+                for timer in exchange(&host.timers, with: []) { timer() }
+            }
+        }
+        run(ticks: 7)
+        #expect(replica.node.machine.core.role == .follower)
+        run(ticks: 10)
+        #expect(replica.node.machine.core.role == .preCandidate)
+    }
+
     @Test func ttlStartsWhenTheLeaderAppendsTheCommand() throws {
         let replica = host.makeReplica(voters: 1)
         replica.start {}

@@ -25,6 +25,8 @@ final class DiskState {
     var mayBeBehindItself = false
     /// Whether this member has a fault and the others can do without it. It then sends its clients to them.
     var isOutOfService = false
+    /// Whether it is out of service, and its apply thread has stopped answering too.
+    var areReadsBlocked = false
     /// The reason why no flush will end soon, if any.
     var flushStall: Unavailable?
     /// The faults that `HealthCheck` has found.
@@ -86,7 +88,7 @@ final class DiskState {
 
     /// The reason to reject even a serializable read, if any.
     var readRejection: Unavailable? {
-        isStopping ? .stopped : isQuarantined ? .corrupt : mayBeBehindItself ? .servedByOthers : nil
+        isStopping ? .stopped : isQuarantined ? .corrupt : mayBeBehindItself || areReadsBlocked ? .servedByOthers : nil
     }
 
     func reportedStall(of file: WrittenFile) -> Unavailable? {

@@ -53,6 +53,7 @@ struct HealthCheck {
     /// The commit index at each recent tick, until it is completed.
     private var backlog = Deque<(commit: Index, time: Int64)>()
     private var lastHeardByLeader: Int64 = 0
+    private var lastKnewLeader: Int64 = 0
     private var peers: [(id: MemberID, report: HealthReport, time: Int64)] = []
     /// The election timeout, but at least a second: pauses below that are common on sound hosts.
     private let timeout: Int64
@@ -74,6 +75,9 @@ struct HealthCheck {
 
     private var lag: Int64 { now - (backlog.first?.time ?? now) }
 
+    /// Whether the others have had the time for an election, and have not won it.
+    var isElectionOverdue: Bool { now - lastKnewLeader >= 2 * timeout }
+
     mutating func receive(_ report: HealthReport, from member: MemberID) {
         peers.removeAll { $0.id == member }
         peers.append((member, report, now))
@@ -87,6 +91,7 @@ struct HealthCheck {
         peers.removeAll { [oldest = now - 2 * timeout] in $0.time < oldest }
         let leader = peers.first { $0.id == observed.leader }?.report
         if leader?.hearsReceiver != false { lastHeardByLeader = now }
+        if observed.leader != .none { lastKnewLeader = now }
 
         commit = observed.commit
         // A lost leader's commit index is forgotten. This member may be the only one that can succeed it.
@@ -97,37 +102,45 @@ struct HealthCheck {
         }
     }
 
-    /// The recent reports of the other voters that have no fault.
-    func servingVoters(in configuration: Configuration) -> [HealthReport] {
-        peers.filter { $0.report.isServing && configuration.voters.contains($0.id) }.map(\.report)
+    /// The recent reports of the other voters that can write their logs.
+    private func voters(of configuration: Configuration) -> [HealthReport] {
+        peers.filter { $0.report.canWriteLog && configuration.voters.contains($0.id) }.map(\.report)
+    }
+
+    /// Whether another voter can serve the clients if this member cannot write the file. Without its state, a member still counts
+    /// towards the quorum.
+    func canOthersServe(without file: WrittenFile, in configuration: Configuration) -> Bool {
+        let others = voters(of: configuration)
+        return others.contains(where: \.isServing) && (file == .state || others.count >= configuration.quorum)
     }
 
     /// - Parameter isOutOfService: Lowers the limit for the lag, so that a member does not return just below it.
     func findings(in configuration: Configuration, isOutOfService: Bool) -> Findings {
-        let others = servingVoters(in: configuration)
-        /// Whether `value` exceeds the limit, and a multiple of the delay in the fastest quorum of the others.
-        func standsOut(_ value: Int64, limit: Int64, factor: Int64, _ delay: (HealthReport) -> UInt32) -> Bool {
-            guard value >= limit, let usual = others.map(delay).sorted().prefix(configuration.quorum).last else { return false }
+        /// Whether `value` reaches the limit, and exceeds a multiple of the delay in the fastest quorum of the others.
+        func standsOut(_ value: Int64, limit: Int64, factor: Int64, among delays: [UInt32]) -> Bool {
+            guard value >= limit, let usual = delays.sorted().prefix(configuration.quorum).last else { return false }
             return value > factor * Int64(usual)
         }
-        func finding(_ disk: Disk, isNeeded: Bool, _ delay: (HealthReport) -> UInt32) -> DiskFinding {
-            if !isNeeded, standsOut(disk.wait, limit: 2 * timeout, factor: Self.waitFactor, delay) { return .hangingAlone }
-            return disk.wait >= requestTimeout ? .hanging : .responsive
+        func finding(_ file: WrittenFile, wait: Int64, among delays: [UInt32]) -> DiskFinding {
+            let isAlone = standsOut(wait, limit: 2 * timeout, factor: Self.waitFactor, among: delays)
+            if isAlone, canOthersServe(without: file, in: configuration) { return .hangingAlone }
+            return wait >= requestTimeout ? .hanging : .responsive
         }
+        let others = voters(of: configuration)
+        let serving = others.filter(\.isServing)
         var findings = Findings()
-        findings.log = finding(log, isNeeded: others.count < configuration.quorum) { $0.logMilliseconds }
-        // Without its state, a member still counts towards the quorum.
-        findings.state = finding(state, isNeeded: false) { max($0.logMilliseconds, $0.stateMilliseconds) }
-        findings.isLagging = standsOut(lag, limit: (isOutOfService ? 1 : 3) * timeout, factor: Self.lagFactor) {
-            max($0.logMilliseconds, $0.stateMilliseconds, $0.lagMilliseconds)
-        }
+        findings.log = finding(.log, wait: log.wait, among: others.map(\.logMilliseconds))
+        findings.state = finding(.state, wait: state.wait, among: serving.map { max($0.logMilliseconds, $0.stateMilliseconds) })
+        let lags = serving.map { max($0.logMilliseconds, $0.stateMilliseconds, $0.lagMilliseconds) }
+        findings.isLagging = standsOut(lag, limit: (isOutOfService ? 1 : 3) * timeout, factor: Self.lagFactor, among: lags)
         findings.isUnheard = now - lastHeardByLeader >= timeout
         return findings
     }
 
-    func report(for member: MemberID, isServing: Bool) -> HealthReport {
+    func report(for member: MemberID, isServing: Bool, canWriteLog: Bool) -> HealthReport {
         var report = HealthReport()
         report.isServing = isServing
+        report.canWriteLog = canWriteLog
         report.hearsReceiver = peers.contains { $0.id == member }
         report.commit = commit
         report.logMilliseconds = log.delay

@@ -7,6 +7,7 @@ final class HealthMonitor: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
     private let proposals: Proposals
+    private let reads: Reads
     private let leases: Leases
     private let copies: StateCopies
     private let v2Watches: V2Watches
@@ -15,6 +16,7 @@ final class HealthMonitor: ReplicaComponent {
     private var check: HealthCheck
     /// Monotonic nanoseconds.
     private var lastTick: Int64
+    private var lastDigests: Int64
     private var hadFault = false
     private var wasStalled = false
     /// As the machine knows it.
@@ -24,12 +26,14 @@ final class HealthMonitor: ReplicaComponent {
     private static let minTickNanoseconds: Int64 = 200_000_000
 
     init(
-        _ context: ReplicaContext, _ pipeline: CommitPipeline, _ proposals: Proposals, _ leases: Leases, _ copies: StateCopies,
+        _ context: ReplicaContext, _ pipeline: CommitPipeline, _ proposals: Proposals, _ reads: Reads, _ leases: Leases,
+        _ copies: StateCopies,
         _ v2Watches: V2Watches, _ v3Watches: V3Watches, _ startup: Startup
     ) {
         self.context = context
         self.pipeline = pipeline
         self.proposals = proposals
+        self.reads = reads
         self.leases = leases
         self.copies = copies
         self.v2Watches = v2Watches
@@ -37,13 +41,16 @@ final class HealthMonitor: ReplicaComponent {
         self.startup = startup
         check = HealthCheck(context.configuration)
         lastTick = context.host.timers.monotonic
+        lastDigests = lastTick
     }
 
-    /// The archiver's reports. The peers must not wait for a member with a fault, whose archiver may be unable to say so.
-    var archiveReports: [ArchiveReport] {
+    /// Passes on the digests that the apply thread returns at each tick. The peers must not wait for the archiver of a member with
+    /// a fault, which may be unable to say so itself.
+    func handleDigests(_ digests: [StateDigest]) {
+        lastDigests = timers.monotonic
         var reports = files.archiveReports
         for slot in reports.indices where hadFault { reports[slot].isAvailable = false }
-        return reports
+        raft.step(.digests(digests, archives: reports))
     }
 
     func receive(_ report: HealthReport, from member: MemberID) {
@@ -69,7 +76,8 @@ final class HealthMonitor: ReplicaComponent {
         let isServing = !hadFault && !disk.isQuarantined && startup.hasCaughtUp
         for peer in raft.configuration.voters + raft.configuration.learners where peer != context.id && network.isConnected(peer)
         {
-            network.send(.health(from: context.id, to: peer, check.report(for: peer, isServing: isServing)))
+            let report = check.report(for: peer, isServing: isServing, canWriteLog: disk.logStall == nil)
+            network.send(.health(from: context.id, to: peer, report))
         }
         files.refresh(createsBallast: disk.shouldCheckBallast(at: now))
     }
@@ -89,15 +97,16 @@ final class HealthMonitor: ReplicaComponent {
 
     private var shouldLeaveService: Bool {
         if disk.findings.isOutlier { return true }
-        let others = check.servingVoters(in: raft.configuration).count
-        guard disk.logStall == nil else { return disk.reportedStall(of: .log) != nil && others >= raft.configuration.quorum }
-        return disk.reportedStall(of: .state) != nil && others > 0
+        let file: WrittenFile = disk.logStall == nil ? .state : .log
+        return disk.reportedStall(of: file) != nil && check.canOthersServe(without: file, in: raft.configuration)
     }
 
     /// A leader whose disk is no worse than the others keeps its role, because no election could succeed.
     private var requiredSpace: DiskSpace {
         if disk.reportedStall(of: .log) != nil { return .full }
         if disk.logStall != nil, disk.isOutOfService || !raft.isLeading { return .full }
+        // This member may have the longest log. It then has to win, and pass its entries on before it hands over.
+        if check.isElectionOverdue, !raft.isSingleVoter { return .free }
         return disk.isOutOfService || disk.reportedStall(of: .state) != nil ? .logOnly : .free
     }
 
@@ -111,6 +120,8 @@ final class HealthMonitor: ReplicaComponent {
         hadFault = disk.fault != nil
         let wasOutOfService = disk.isOutOfService
         disk.isOutOfService = shouldLeaveService
+        disk.areReadsBlocked = disk.isOutOfService && timers.monotonic - lastDigests > context.requestTimeout
+        if disk.areReadsBlocked { reads.failAll(.servedByOthers) }
         guard disk.isOutOfService, !wasOutOfService else { return }
         leases.failAll(.servedByOthers)
         v2Watches.endAll()

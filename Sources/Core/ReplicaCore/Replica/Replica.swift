@@ -59,7 +59,7 @@ package final class Replica: ReplicaComponent {
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context, reads)
         startup = Startup(context, membership, proposals, reads)
-        health = HealthMonitor(context, pipeline, proposals, leases, copies, v2Watches, v3Watches, startup)
+        health = HealthMonitor(context, pipeline, proposals, reads, leases, copies, v2Watches, v3Watches, startup)
         quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
         peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup, health)
         statistics = Statistics(context, membership, proposals, reads, v2Watches, v3Watches)
@@ -237,7 +237,7 @@ package final class Replica: ReplicaComponent {
         case .commitDuration(let nanoseconds, isLog: false): metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
         case .installed(let snapshot): handleInstalled(snapshot)
         case .flushed: copies.handleStateFlushed()
-        case .digests(let digests): if !disk.isStopping { raft.step(.digests(digests, archives: health.archiveReports)) }
+        case .digests(let digests): if !disk.isStopping { health.handleDigests(digests) }
         }
     }
 

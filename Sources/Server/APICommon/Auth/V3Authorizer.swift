@@ -187,8 +187,10 @@ package final class V3Authorizer {
     }
 
     /// Calls `completion` once this member has applied everything that was acknowledged to the caller, or has failed to catch up.
-    package func catchUp(for caller: V3Caller, _ completion: @escaping () -> Void) {
-        caller.catchUp(kv, withdrawingFrom: backend) { _ in completion() }
+    ///
+    /// - Parameter reject: Called instead if this member is out of service, so that its stale state denies nothing for good.
+    package func catchUp(for caller: V3Caller, else reject: @escaping (V3Error) -> Void, then completion: @escaping () -> Void) {
+        caller.catchUp(kv, withdrawingFrom: backend) { $0 == .servedByOthers ? reject(V3Error(.servedByOthers)) : completion() }
     }
 
     // MARK: Tokens

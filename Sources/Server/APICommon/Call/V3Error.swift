@@ -58,7 +58,8 @@ package struct V3Error: Error, Equatable {
     }
 
     /// The error as the lock and election services return it. In etcd they use an internal client, which loses the status code.
-    package var withoutCode: V3Error { V3Error(.unknown, message) }
+    /// A client needs that code to repeat its call on another member.
+    package var withoutCode: V3Error { self == V3Error(.servedByOthers) ? self : V3Error(.unknown, message) }
 
     /// The error as Go formats it, which etcd uses as the cancel reason of a watch.
     package var goDescription: String {

@@ -42,7 +42,7 @@ final class InspectEndpoint {
             }
         }
         let start = { [replica] in query == .status ? replica.refreshStatistics { admit() } : admit() }
-        if isSerializable { return start() }
+        if isSerializable, !replica.status.rejectsReads { return start() }
         // First, so that a token or a permission that another member has just acknowledged is known here.
         caller.catchUp(context.kv, withdrawingFrom: replica) { reason in
             guard let reason else { return start() }

@@ -80,10 +80,14 @@ private final class AuthorizingRequestStream: RequestStream {
             guard let error else { return handler.begin() }
             // The rejection may be based on state that another member has already changed.
             if mayRetry, error.mayBeStale, method.context.mayRejectOnStaleState {
-                return method.context.authorizer.catchUp(for: caller) { [self] in admit(mayRetry: false) }
+                return method.context.authorizer.catchUp(for: caller, else: reject) { [self] in admit(mayRetry: false) }
             }
-            state = .rejected
-            responseStream.finish(error)
+            reject(error)
         }
+    }
+
+    private func reject(_ error: V3Error) {
+        state = .rejected
+        responseStream.finish(error)
     }
 }

@@ -39,6 +39,8 @@ struct JSONRequestDecoder {
         }
         // Another member may have issued the token, or turned authentication off, a moment ago.
         context.authorizer.catchUp(for: caller) {
+            then(.failure($0))
+        } then: {
             guard exchange.isOpen else { return }
             if let error = authenticate() { then(.failure(error)) } else { parseOffLoop(text, then: then) }
         }

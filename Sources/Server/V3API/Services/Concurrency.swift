@@ -45,7 +45,9 @@ final class Concurrency {
             // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
             let isAllowed = { [context] in context.authorizer.mayStillRead(caller, .txn(txn)) }
             if isAllowed() { return propose(txn, caller, holding: place, body) }
-            context.authorizer.catchUp(for: caller) { [self] in
+            context.authorizer.catchUp(for: caller) {
+                body(.failure($0))
+            } then: { [self] in
                 guard isAllowed() else { return body(.failure(V3Error.permissionDenied.withoutCode)) }
                 propose(txn, caller, holding: place, body)
             }
@@ -178,7 +180,12 @@ final class Concurrency {
         let deletion = Self.deletion(claim.key, if: [Compare(KeyRange(claim.key), .equal, .modified(claim.revision))])
         let isOldest = Compare(KeyRange(claim.prefix, .end(ofPrefix: claim.prefix)), .greater, .created(claim.created - 1))
         let isNew = claim.created == claim.revision
-        change(isNew ? deletion : Txn(compares: [isOldest], failure: [.txn(deletion)]), caller, isCleanup: true) { _ in }
+        change(isNew ? deletion : Txn(compares: [isOldest], failure: [.txn(deletion)]), caller, isCleanup: true) {
+            [self] result in
+            // The key would block all later calls for as long as its lease is kept alive through another member.
+            guard case .failure(let error) = result, error == V3Error(.servedByOthers) else { return }
+            context.loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in withdraw(claim, caller) }
+        }
     }
 
     private static func deletion(_ key: [UInt8], if compares: [Compare]) -> Txn {

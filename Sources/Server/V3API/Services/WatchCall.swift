@@ -116,7 +116,11 @@ final class WatchCall: RequestStream, GuardedCall {
         let number = retryNumber
         retry = (number, ByteBuffer(bytes: message.readableBytesView), [], 0)
         responseStream.chargeState(message.readableBytes)
-        context.authorizer.catchUp(for: caller) { [self] in if retry?.number == number { runRetry() } }
+        context.authorizer.catchUp(for: caller) { [self] in
+            if !hasEnded { finish($0) }
+        } then: { [self] in
+            if retry?.number == number { runRetry() }
+        }
     }
 
     private func runRetry() {

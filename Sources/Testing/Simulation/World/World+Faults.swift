@@ -198,9 +198,10 @@ extension World {
     }
 
     func heal(_ kind: FaultKind, _ id: MemberID) {
+        // The calm phase has ended the faults of disks and links. Those that exist in it are meant to last.
         switch kind {
         case .slowDisk: hosts[hostIndex(of: id)].isSlow = false
-        case .hungDisk: hosts[hostIndex(of: id)].hungFiles = []
+        case .hungDisk: if !isCalm { hosts[hostIndex(of: id)].hungFiles = [] }
         case .fullDisk, .fullLeader, .allFull: freeDisk(id)
         case .lossyNetwork: network.extraLossPercent = 0
         case .interruptedSnapshots: faults.interruptsSnapshots = false
@@ -208,7 +209,7 @@ extension World {
         case .lostPageWrite, .misdirectedPageWrite: finishPageFault(kind, on: id)
         case .oldDisk: advanceRollback()
         case .longReader: hosts[hostIndex(of: id)].member?.outsideReader = nil
-        default: network.heal()
+        default: if !isCalm { network.heal() }
         }
     }
 }
