@@ -104,11 +104,8 @@ struct CommandCodecTests {
                 // Lengths that are too large are the interesting ones.
                 Bool.random(using: &generator) ? 0xff : UInt8.random(in: 0...255, using: &generator)
             }
-            if let first = payload.options.first, first & 0x80 != 0 {
-                #expect(CommandCodec.decode(payload) == nil, "unknown flags in \(payload.options), seed \(seed)")
-            } else {
-                _ = CommandCodec.decode(payload)
-            }
+            guard let command = CommandCodec.decode(payload) else { continue }
+            #expect(CommandCodec.decode(Self.payload(command)) == command, "\(payload.options), seed \(seed)")
         }
     }
 

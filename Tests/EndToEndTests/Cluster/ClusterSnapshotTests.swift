@@ -166,7 +166,8 @@ struct ClusterSnapshotTests {
         arguments: [1000, 20_000])
     func openWatchesCatchUpOrEndAfterSnapshotInstall(historyEvents: Int) throws {
         let testDir = try TestDirectory()
-        let flags = ["--snapshot-count", "20", "--history-events", "\(historyEvents)"]
+        // A member that takes three election timeouts to catch up ends its watches.
+        let flags = ["--snapshot-count", "20", "--history-events", "\(historyEvents)", "--election-timeout", "4000"]
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags, usesFaultNetwork: true)
         let network = try #require(cluster.network)
         for member in cluster.members { member.environment = LogRetention.environment }

@@ -8,6 +8,9 @@ struct ClusterTimeoutTests {
     private static let connectionLost = "etcdserver: request timed out, possibly due to connection lost"
     private static let leaderLost = "etcdserver: request timed out, possibly due to previous leader failure"
 
+    /// With these, a request times out (5 s and two election timeouts) before the follower goes out of service (three).
+    private static let slowElections = ["--election-timeout", "8000"]
+
     private func expect(_ cause: String, _ requests: ConcurrentRequests) throws {
         for (context, response) in try requests.awaitResponses(within: 40) {
             #expect(response.status == 500, "\(context): \(response.text)")
@@ -23,11 +26,11 @@ struct ClusterTimeoutTests {
         }
     }
 
-    @Test("A follower that receives from the leader but cannot send to it reports a lost connection")
+    @Test(
+        "A follower that receives from the leader but cannot send to it reports a lost connection, and then goes out of service")
     func unreachableLeaderIsReportedAsConnectionLost() throws {
         let testDir = try TestDirectory()
-        // The leader depends on one follower for the whole request timeout, and must outlast a pause of either.
-        let flags = ["--strict-reconfig-check=false", "--election-timeout", "3000"]
+        let flags = ["--strict-reconfig-check=false"] + Self.slowElections
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags, usesFaultNetwork: true)
         let network = try #require(cluster.network)
         try cluster.start()
@@ -46,17 +49,20 @@ struct ClusterTimeoutTests {
         #expect(leader.isLeader, "the leader must not change")
         #expect(try follower.client().request("GET", "/v2/members/leader").status == 200)
 
+        try follower.awaitLog("the leader does not hear this member")
+        #expect(try follower.client().request("GET", "/readyz").status == 503)
+        #expect(
+            try follower.client().put("/refused", "1").decodeBody().cause == "etcdserver: the leader does not hear this member")
+
         network.heal()
-        #expect(try follower.client().put("/after", "1").isSuccess)
+        #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })
         #expect(try cluster.stopAndFindViolations() == [])
     }
 
     @Test("If the leader changes soon after a request that reaches neither leader, the cause is a previous leader failure")
     func leaderChangeIsReportedAsPreviousLeaderFailure() throws {
         let testDir = try TestDirectory()
-        // A member that stops gives the transfer of its leadership one election timeout, which a loaded host may need.
-        let cluster = try LocalCluster(
-            ["a", "b", "c"], in: testDir, flags: ["--election-timeout", "3000"], usesFaultNetwork: true)
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: Self.slowElections, usesFaultNetwork: true)
         let network = try #require(cluster.network)
         try cluster.start()
         let leader = try cluster.leader()

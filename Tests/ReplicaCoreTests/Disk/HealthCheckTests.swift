@@ -52,8 +52,19 @@ struct HealthCheckTests {
         #expect(findings(.init(completed: 1), ticks: 13) { $0.commit = 1 } == .init())
     }
 
+    @Test func lastReportBeforeAPartitionDoesNotMakeAMemberUnheard() {
+        var check = HealthCheck(FakeHost.configuration())
+        var report = HealthReport()
+        report.hearsReceiver = false
+        check.receive(report, from: MemberID(2))
+        for _ in 0..<12 {
+            check.observe(.init(leader: MemberID(2)), after: 250)
+            #expect(check.findings(in: Configuration(voters: [1, 2, 3].map { MemberID($0) }), isOutOfService: false) == .init())
+        }
+    }
+
     @Test func onlyTheLeaderCanFindAMemberUnheard() {
-        #expect(findings(.init(), ticks: 4) { $0.hearsReceiver = false } == .init(isUnheard: true))
+        #expect(findings(.init(), ticks: 5) { $0.hearsReceiver = false } == .init(isUnheard: true))
         #expect(findings(.init(), ticks: 40, peers: [3]) { $0.hearsReceiver = false } == .init())
     }
 }

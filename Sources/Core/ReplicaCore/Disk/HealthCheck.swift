@@ -52,7 +52,8 @@ struct HealthCheck {
     private var commit: Index = 0
     /// The commit index at each recent tick, until it is completed.
     private var backlog = Deque<(commit: Index, time: Int64)>()
-    private var lastHeardByLeader: Int64 = 0
+    /// From the first to the last of the leader's consecutive reports that it does not hear this member. Silence does not extend it.
+    private var unheard: (first: Int64, last: Int64)?
     private var lastKnewLeader: Int64 = 0
     private var peers: [(id: MemberID, report: HealthReport, time: Int64)] = []
     /// The election timeout, but at least a second: pauses below that are common on sound hosts.
@@ -89,13 +90,17 @@ struct HealthCheck {
         log.update(observed.log, after: elapsed)
         state.update(observed.state, after: elapsed)
         peers.removeAll { [oldest = now - 2 * timeout] in $0.time < oldest }
-        let leader = peers.first { $0.id == observed.leader }?.report
-        if leader?.hearsReceiver != false { lastHeardByLeader = now }
+        let leader = peers.first { $0.id == observed.leader }
+        if let leader, !leader.report.hearsReceiver {
+            unheard = (unheard?.first ?? leader.time, leader.time)
+        } else {
+            unheard = nil
+        }
         if observed.leader != .none { lastKnewLeader = now }
 
         commit = observed.commit
         // A lost leader's commit index is forgotten. This member may be the only one that can succeed it.
-        let target = max(commit, leader?.commit ?? 0)
+        let target = max(commit, leader?.report.commit ?? 0)
         backlog.append((target, now))
         while let first = backlog.first, min(first.commit, target) <= observed.completed || backlog.count > Self.maxBacklog {
             backlog.removeFirst()
@@ -133,7 +138,7 @@ struct HealthCheck {
         findings.state = finding(.state, wait: state.wait, among: serving.map { max($0.logMilliseconds, $0.stateMilliseconds) })
         let lags = serving.map { max($0.logMilliseconds, $0.stateMilliseconds, $0.lagMilliseconds) }
         findings.isLagging = standsOut(lag, limit: (isOutOfService ? 1 : 3) * timeout, factor: Self.lagFactor, among: lags)
-        findings.isUnheard = now - lastHeardByLeader >= timeout
+        if let unheard { findings.isUnheard = unheard.last - unheard.first >= timeout }
         return findings
     }
 
