@@ -52,4 +52,7 @@ enum Limits {
     /// The minimum number of heartbeat intervals that a candidate waits for votes during fast retry. A vote takes a round trip
     /// and an fsync.
     static let voteWaitHeartbeats: UInt64 = 3
+
+    /// The most election timeouts that a candidate waits longer for votes because its own vote was slow to write.
+    static let maxVoteWriteTimeouts: UInt64 = 4
 }

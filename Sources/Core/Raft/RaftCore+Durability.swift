@@ -61,8 +61,11 @@ extension RaftCore {
         commitSecondVoter()
         switch role {
         case .candidate:
-            // The vote requests are sent only now, so the timeout restarts however long the write took.
-            if durableTermAndVote != previouslyDurable { electionDeadline = now + randomizedElectionTimeout() }
+            // The vote requests are sent only now, so the timeout restarts. The voters may need as long for their writes.
+            if durableTermAndVote != previouslyDurable {
+                let write = min(now - electionStart, Limits.maxVoteWriteTimeouts * settings.electionMilliseconds)
+                electionDeadline = now + write + randomizedElectionTimeout()
+            }
             countOwnVote(into: &output)
         case .leader: maybeCommit(into: &output)
         case .follower, .preCandidate: break

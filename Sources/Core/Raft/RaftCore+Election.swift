@@ -58,6 +58,7 @@ extension RaftCore {
         role = .candidate
         term = term.next
         vote = id
+        electionStart = now
         electionDeadline = now + randomizedElectionTimeout()
         votesGranted.removeAll(keepingCapacity: true)
         votesRejected.removeAll(keepingCapacity: true)

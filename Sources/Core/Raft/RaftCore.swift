@@ -32,6 +32,9 @@ package struct RaftCore: Sendable {
 
     // Elections.
     var electionDeadline: UInt64 = 0
+
+    /// The time when this member last became a candidate.
+    var electionStart: UInt64 = 0
     /// The time of the last message from a leader.
     var lastContact: UInt64 = 0
     /// Until this time, campaigns are retried quickly: the leader is known to be down, or this member has just started.

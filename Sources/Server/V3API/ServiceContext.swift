@@ -54,8 +54,17 @@ package final class ServiceContext {
 
     package var version: ReportedVersion { ReportedVersion(server: limits.serverVersion, agreed: replica.status.clusterVersion) }
 
+    /// The error for a call that requires a leader, if this member knows none. etcd's clients give up on "no leader", so a member
+    /// that is out of service sends them on instead.
+    func missingLeaderError(for caller: V3Caller) -> V3Error? {
+        guard caller.requiresLeader else { return nil }
+        let status = replica.status
+        guard status.leader == 0 else { return nil }
+        return status.isOutOfService ? V3Error(.servedByOthers) : .noLeader
+    }
+
     func authorize(_ caller: V3Caller, _ permission: RequiredPermission) throws(V3Error) {
-        if caller.requiresLeader, replica.status.leader == 0 { throw .noLeader }
+        if let error = missingLeaderError(for: caller) { throw error }
         try authorizer.authorize(caller, permission)
     }
 

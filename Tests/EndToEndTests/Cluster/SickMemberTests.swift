@@ -83,6 +83,25 @@ struct SickMemberTests {
         #expect(try cluster.stopAndFindViolations() == [])
     }
 
+    @Test func frozenLeaderThatTheQuorumNeedsKeepsServingReadsAndKeepAlives() throws {
+        let testDir = try TestDirectory()
+        let disk = try FreezableDisk(testDir("disk"))
+        let cluster = try LocalCluster(["a", "b"], in: testDir, directories: ["a": disk.path + "/data"])
+        try cluster.start()
+        let leader = try cluster["a"]
+        try cluster.moveLeader(to: leader)
+        // The flush of this write is the first to meet the frozen disk.
+        #expect(try V3JSONClient(port: leader.port).call("lease/grant", ["ID": 1, "TTL": 600]) != nil)
+        try disk.whileFrozen {
+            sleep(4)
+            #expect(try V3JSONClient(port: leader.port, timeoutSeconds: 30).put("/never", "1") == nil)
+            try expectSignsOfHang(on: leader.port)
+            for client in cluster.members.map({ V3JSONClient(port: $0.port) }) {
+                #expect(try client.call("kv/range", ["key": "AA=="]) != nil && renews(1, through: client))
+            }
+        }
+    }
+
     @Test func soleMemberServesReadsAndKeepAlivesWhileFrozen() throws {
         let testDir = try TestDirectory()
         let disk = try FreezableDisk(testDir("disk"))
@@ -145,7 +164,7 @@ struct SickMemberTests {
         #expect(try cluster.stopAndFindViolations() == [])
     }
 
-    @Test func noMemberIsTurnedAwayWhenAllDisksAreSlow() throws {
+    @Test func slowDisksEverywhereTurnNobodyAwayAndStillElect() throws {
         try Program.skipUnlessInstalled("strace")
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(names, in: testDir)
@@ -160,6 +179,8 @@ struct SickMemberTests {
         for member in cluster.members { #expect(try member.client().put("/key", "1").isSuccess) }
         #expect(leader.isLeader)
         for member in cluster.members { #expect(!member.log.contains("does not answer") && !member.log.contains("lags far")) }
+        leader.kill()
+        #expect(eventually(within: 90) { cluster.followers(of: leader).contains(where: \.isLeader) })
         for tracer in tracers { tracer.kill() }
     }
 }

@@ -10,7 +10,7 @@ struct HealthCheckTests {
 
     /// Returns the findings of member 1 of three after this many ticks. Member 2 leads.
     private func findings(
-        _ observed: HealthCheck.Observation, ticks: Int, interval: Int64 = 250, peers: [UInt64] = [2, 3],
+        _ observed: HealthCheck.Observation, ticks: Int, interval: Int64 = 250, peers: [UInt64] = [2, 3], commits: Bool = false,
         report change: (inout HealthReport) -> Void = { _ in }
     ) -> HealthCheck.Findings {
         var check = HealthCheck(FakeHost.configuration())
@@ -19,6 +19,8 @@ struct HealthCheckTests {
         change(&report)
         for _ in 0..<ticks {
             for peer in peers { check.receive(report, from: MemberID(peer)) }
+            if commits { (observed.commit, observed.completed) = (observed.commit.next, observed.commit.next) }
+
             check.observe(observed, after: interval)
         }
         return check.findings(in: Configuration(voters: [1, 2, 3].map { MemberID($0) }), isOutOfService: false)
@@ -27,12 +29,12 @@ struct HealthCheckTests {
     @Test func diskHangsAloneAfterTwoElectionTimeouts() {
         #expect(findings(.init(log: blocked, state: blocked), ticks: 7) == .init())
         #expect(findings(.init(log: blocked), ticks: 8) == .init(log: .hangingAlone))
-        #expect(findings(.init(state: blocked), ticks: 8) == .init(state: .hangingAlone))
+        #expect(findings(.init(state: blocked), ticks: 8, commits: true) == .init(state: .hangingAlone))
     }
 
     @Test func noMemberStandsOutWhenAllDisksAreSlow() {
         #expect(findings(.init(log: blocked, state: blocked, commit: 1), ticks: 24) { $0.logMilliseconds = 3000 } == .init())
-        #expect(findings(.init(state: blocked), ticks: 24) { $0.stateMilliseconds = 3000 } == .init())
+        #expect(findings(.init(state: blocked), ticks: 24, commits: true) { $0.stateMilliseconds = 3000 } == .init())
     }
 
     @Test func logThatTheQuorumNeedsHangsOnlyAfterTheRequestTimeout() {
@@ -40,6 +42,20 @@ struct HealthCheckTests {
         #expect(findings(.init(log: blocked), ticks: 28, peers: [2]) == .init(log: .hanging))
         #expect(findings(.init(log: blocked), ticks: 28) { $0.canWriteLog = false } == .init(log: .hanging))
         #expect(findings(.init(log: blocked), ticks: 28) { $0.isServing = false } == .init(log: .hanging))
+    }
+
+    @Test func stateDiskOfAnIdleClusterHangsOnlyAfterTheRequestTimeout() {
+        #expect(findings(.init(state: blocked), ticks: 27) == .init())
+        #expect(findings(.init(state: blocked), ticks: 28) == .init(state: .hangingAlone))
+    }
+
+    @Test func memberThatTheQuorumNeedsGivesWayOnlyIfItsLogIsSeenToWork() {
+        #expect(findings(.init(state: blocked), ticks: 40, peers: [2]) == .init(state: .hanging))
+        #expect(findings(.init(state: blocked), ticks: 8, peers: [2], commits: true) == .init(state: .hangingAlone))
+    }
+
+    @Test func memberThatDoesNotHearTheLeaderLagsBehindAnotherFollower() {
+        #expect(findings(.init(), ticks: 13, peers: [3]) { $0.commit = 1 } == .init(isLagging: true))
     }
 
     @Test func pauseOfTheProcessIsNoFinding() {

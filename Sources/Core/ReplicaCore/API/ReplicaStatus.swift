@@ -21,6 +21,9 @@ package struct ReplicaStatus: Sendable {
     package var isLeader = false
     /// The reason why this member cannot do its job, if any, such as a full or hanging disk.
     package var fault: Unavailable?
+
+    /// Whether this member sends its clients to the others because of `fault`.
+    package var isOutOfService = false
     /// Whether this member sends even serializable reads to the others.
     package var rejectsReads = false
     /// For example `3.4.0`; empty until the cluster has agreed on a version.

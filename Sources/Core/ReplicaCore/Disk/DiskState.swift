@@ -45,6 +45,9 @@ final class DiskState {
     var stateStall: Unavailable? { reportedStall(of: .state) ?? (findings.state == .responsive ? nil : .diskHangs(.state)) }
     /// Whether a file cannot be written. All causes are handled alike.
     var isStalled: Bool { logStall != nil || stateStall != nil }
+    /// Whether a leader may append the expiry of keys and leases. If only its state's disk hangs, the others still apply that.
+    var canExpire: Bool { logStall == nil && stalls[.state] == nil }
+
     /// The reason why this member cannot do its job, if any.
     var fault: Unavailable? { logStall ?? stateStall ?? (findings.isUnheard ? .unheard : findings.isLagging ? .lagging : nil) }
 

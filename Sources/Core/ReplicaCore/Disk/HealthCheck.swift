@@ -50,6 +50,10 @@ struct HealthCheck {
     private var log = Disk()
     private var state = Disk()
     private var commit: Index = 0
+
+    /// Whether an entry has been committed during the present wait for the state's disk. Only that shows that the logs of a quorum
+    /// still work: in an idle cluster the reports describe old syncs, and this member's log may hang unnoticed.
+    private var hasCommittedDuringWait = false
     /// The commit index at each recent tick, until it is completed.
     private var backlog = Deque<(commit: Index, time: Int64)>()
     /// From the first to the last of the leader's consecutive reports that it does not hear this member. Silence does not extend it.
@@ -87,6 +91,8 @@ struct HealthCheck {
     mutating func observe(_ observed: Observation, after interval: Int64) {
         let elapsed = min(interval, Self.maxInterval)
         now += elapsed
+
+        hasCommittedDuringWait = state.wait > 0 && (hasCommittedDuringWait || observed.commit > commit)
         log.update(observed.log, after: elapsed)
         state.update(observed.state, after: elapsed)
         peers.removeAll { [oldest = now - 2 * timeout] in $0.time < oldest }
@@ -99,8 +105,8 @@ struct HealthCheck {
         if observed.leader != .none { lastKnewLeader = now }
 
         commit = observed.commit
-        // A lost leader's commit index is forgotten. This member may be the only one that can succeed it.
-        let target = max(commit, leader?.report.commit ?? 0)
+        // A lost peer's commit index is forgotten with its report. This member may be the only one that can succeed it.
+        let target = peers.reduce(commit) { max($0, $1.report.commit) }
         backlog.append((target, now))
         while let first = backlog.first, min(first.commit, target) <= observed.completed || backlog.count > Self.maxBacklog {
             backlog.removeFirst()
@@ -128,7 +134,11 @@ struct HealthCheck {
         }
         func finding(_ file: WrittenFile, wait: Int64, among delays: [UInt32]) -> DiskFinding {
             let isAlone = standsOut(wait, limit: 2 * timeout, factor: Self.waitFactor, among: delays)
-            if isAlone, canOthersServe(without: file, in: configuration) { return .hangingAlone }
+            let isReplaceable =
+                file == .log || hasCommittedDuringWait
+                ? canOthersServe(without: file, in: configuration)
+                : wait >= requestTimeout && canOthersServe(without: .log, in: configuration)
+            if isAlone, isReplaceable { return .hangingAlone }
             return wait >= requestTimeout ? .hanging : .responsive
         }
         let others = voters(of: configuration)

@@ -122,8 +122,10 @@ final class HealthMonitor: ReplicaComponent {
         disk.isOutOfService = shouldLeaveService
         disk.areReadsBlocked = disk.isOutOfService && timers.monotonic - lastDigests > context.requestTimeout
         if disk.areReadsBlocked { reads.failAll(.servedByOthers) }
-        guard disk.isOutOfService, !wasOutOfService else { return }
-        leases.failAll(.servedByOthers)
+        guard disk.isOutOfService else { return }
+        if !wasOutOfService { leases.failAll(.servedByOthers) }
+        // A leader first gets a tick to hand over. Watches that require a leader fail if they move during the election.
+        guard wasOutOfService || !raft.isLeading else { return }
         v2Watches.endAll()
         v3Watches.endAll(.servedByOthers)
     }

@@ -209,7 +209,7 @@ package final class Leases: ReplicaComponent {
         // Leases expire in the order of their times, which only a complete heap has.
         if lessor.fillHeap() { return maintainSoon() }
         if writesLeaseCheckpoints, let checkpoint = lessor.takeCheckpoint(at: now) { append(checkpoint) }
-        guard lessor.hasExpired(at: now), !disk.isStalled, !disk.isQuarantined else { return }
+        guard lessor.hasExpired(at: now), disk.canExpire, !disk.isQuarantined else { return }
         if raft.isSingleVoter { expireLeases() } else { reads.afterReadIndex { [self] in expireLeases() } }
     }
 
@@ -226,7 +226,7 @@ package final class Leases: ReplicaComponent {
     /// voter.
     private func expireLeases() {
         // A quarantined leader rejects renewals, so it must not expire leases either.
-        guard raft.isEstablishedLeader, lessor.isLeading, !disk.isStalled, !disk.isStopping, !disk.isQuarantined else {
+        guard raft.isEstablishedLeader, lessor.isLeading, disk.canExpire, !disk.isStopping, !disk.isQuarantined else {
             return
         }
         let due = lessor.takeExpired(at: timers.monotonic, maxCount: Self.maxExpiriesPerTick)

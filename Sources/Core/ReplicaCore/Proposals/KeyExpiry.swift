@@ -22,7 +22,7 @@ final class KeyExpiry: ReplicaComponent {
     /// Starts a slice if a key has expired. A new leader first applies its opening entry, and thereby learns how far the previous
     /// leader's clock had advanced.
     func expire() {
-        guard raft.isEstablishedLeader, !disk.isStalled else { return }
+        guard raft.isEstablishedLeader, disk.canExpire else { return }
         let now = clock.ttlNow
         guard !isExpiring, let earliest, earliest <= now else { return }
         isExpiring = true
@@ -30,7 +30,7 @@ final class KeyExpiry: ReplicaComponent {
     }
 
     func proposeSlice(upTo time: Int64) {
-        guard raft.isEstablishedLeader, !disk.isStalled, !disk.isStopping, time <= clock.ttlNow else { return endSlice() }
+        guard raft.isEstablishedLeader, disk.canExpire, !disk.isStopping, time <= clock.ttlNow else { return endSlice() }
         var command = Command(.expire, .root)
         (command.expiration, command.ttlClockOffset) = (time, clock.ttlClockOffset)
         let payload = CommandCodec.encode(command, time: clock.now, client: [], request: proposals.newRequest())

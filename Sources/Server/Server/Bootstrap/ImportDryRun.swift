@@ -134,7 +134,7 @@ struct ImportDryRun {
         report(
             "backups",
             "`etcdctl snapshot save` will fetch etclite's format; if an existing job checks or restores that file with etcd's own "
-                + "tools, add --snapshot-format etcd")
+                + "tools, start etclite with --snapshot-format etcd")
     }
 
     private mutating func checkSpace(_ site: ImportSite, converted: Int) {

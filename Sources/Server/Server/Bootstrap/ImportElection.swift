@@ -237,7 +237,8 @@ struct ImportElection {
         }
         let names = silent.map { Self.name($0.id, silent) }.joined(separator: ", ")
         return "waiting for a majority of the members to begin the import; no response from \(names). Stop etcd there, and start "
-            + "etclite with --import-etcd. If a majority is lost for good, start one member with --force-new-cluster as well"
+            + "etclite with --import-etcd; if that is done, check the peer URLs and the firewall. "
+            + "If a majority is lost for good, start one member with --force-new-cluster as well"
     }
 
     static func name(_ id: UInt64, _ peers: [ImportVote.Peer]) -> String {

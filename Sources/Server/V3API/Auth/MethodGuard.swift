@@ -29,7 +29,7 @@ struct MethodGuard {
 
     /// Calls `then` once, unless the call has been cancelled by then.
     func admit(_ caller: V3Caller, then: @escaping (V3Error?) -> Void) {
-        if caller.requiresLeader, context.replica.status.leader == 0 { return then(.noLeader) }
+        if let error = context.missingLeaderError(for: caller) { return then(error) }
         context.gate.admit(caller, rule) { rejection in
             if caller.isCancelled { return }
             switch rejection {
