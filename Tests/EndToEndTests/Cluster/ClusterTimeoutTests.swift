@@ -51,8 +51,7 @@ struct ClusterTimeoutTests {
 
         try follower.awaitLog("the leader does not hear this member")
         #expect(try follower.client().request("GET", "/readyz").status == 503)
-        #expect(
-            try follower.client().put("/refused", "1").decodeBody().cause == "etcdserver: the leader does not hear this member")
+        #expect(try follower.client().put("/refused", "1").text.contains("use another member"))
 
         network.heal()
         #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })

@@ -136,8 +136,8 @@ struct SickMemberTests {
     func memberAnswersAheadOfItsLogAndFlushesOnlyBehindIt(leads: Bool) throws {
         let testDir = try TestDirectory()
         let disk = try FreezableDisk(testDir("disk"))
-        // The member stays in service for two of these.
-        let cluster = try LocalCluster(names, in: testDir, flags: ["--election-timeout", "20000"])
+        // The member stays in service for two of these, and a leader may need one to stop.
+        let cluster = try LocalCluster(names, in: testDir, flags: ["--election-timeout", "10000"])
         let slow = try cluster["a"]
         slow.flags += ["--wal-dir", disk.path + "/wal"]
         try cluster.start()
