@@ -50,7 +50,6 @@ struct HealthCheck {
     private var log = Disk()
     private var state = Disk()
     private var commit: Index = 0
-
     /// Whether an entry has been committed during the present wait for the state's disk. Only that shows that the logs of a quorum
     /// still work: in an idle cluster the reports describe old syncs, and this member's log may hang unnoticed.
     private var hasCommittedDuringWait = false
@@ -91,7 +90,6 @@ struct HealthCheck {
     mutating func observe(_ observed: Observation, after interval: Int64) {
         let elapsed = min(interval, Self.maxInterval)
         now += elapsed
-
         hasCommittedDuringWait = state.wait > 0 && (hasCommittedDuringWait || observed.commit > commit)
         log.update(observed.log, after: elapsed)
         state.update(observed.state, after: elapsed)

@@ -46,7 +46,6 @@ package final class Statistics: ReplicaComponent {
         status.isLeader = raft.isLeading
         status.fault = disk.fault
         status.isOutOfService = disk.isOutOfService
-
         status.rejectsReads = disk.readRejection == .servedByOthers
         (status.now, status.ttlClockOffset) = (clock.now, clock.ttlClockOffset)
         status.electionTimeoutMilliseconds = context.configuration.electionMilliseconds

@@ -20,7 +20,6 @@ extension V3 {
             case .rejected(_, let message) where message.hasPrefix("etcdserver: "): message
             case .rejected(Self.unavailable, Self.noConnectionMessage):
                 "the member is out of service; use another one, and see the reason with \"etclitectl endpoint status\""
-
             case .rejected(let code, let message): "rpc error: code = \(Self.name(of: code)) desc = \(message)"
             case .deadlineExceeded: "context deadline exceeded"
             case .connectionLost(let reason): "rpc error: code = Unavailable desc = \(reason)"
