@@ -34,6 +34,7 @@ extension ReplicaMachine {
         var allowed = alarms.enforce(on: payloads)
         // The clock that ends a TTL also starts it. That of the member which received the request may be behind.
         for slot in allowed.indices where CommandCodec.hasTTL(allowed[slot]) {
+            guard let clock else { return false }
             allowed[slot] = CommandCodec.stamped(allowed[slot], at: clock.time, ttlClockOffset: clock.ttlClockOffset)
         }
         guard let first = step(.proposed(changes), .proposals(allowed), into: &effects) else { return false }

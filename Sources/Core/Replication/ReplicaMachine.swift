@@ -32,7 +32,8 @@ package struct ReplicaMachine: Sendable {
     /// The number of learners that this member allows while it leads.
     package var maxLearners = 1
     /// The clocks at which the TTLs of new entries start, in nanoseconds. The caller sets them before each event.
-    package var clock: (time: Int64, ttlClockOffset: Int64) = (0, 0)
+    /// While they are nil, proposals with a TTL wait.
+    package var clock: (time: Int64, ttlClockOffset: Int64)? = (0, 0)
     var now: UInt64 = 0
     var cache: EntryCache
     var inflights: Inflights

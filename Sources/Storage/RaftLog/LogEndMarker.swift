@@ -74,6 +74,13 @@ package struct LogEndMarker {
             do { try write(marker) } catch .diskFull {} catch { throw error }
         }
 
+        /// Makes a new file durable, so that it can be overwritten after a power loss even if the disk is full by then.
+        func reserveSpace() throws(StorageError) {
+            guard FileOperations.size(path) == LogFiles.endMarkerBytes else { return }
+            try FileOperations.synchronize(path)
+            try FileOperations.synchronize(FileOperations.directoryOf(path))
+        }
+
         /// Durably lowers the marker, before entries are removed from the end of the log.
         func lower(to marker: LogEndMarker) throws(StorageError) {
             try write(marker)

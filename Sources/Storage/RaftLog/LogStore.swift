@@ -189,9 +189,11 @@ package final class LogStore {
 
     /// Verifies that the log has everything that its end marker records, and keeps the marker up to date from here on.
     package func startMarkingEnd() throws(StorageError) {
-        try LogEndMarker.require(LogFiles.readEndMarker(of: connection.path), isReachedBy: LogContents(connection))
+        let stored = LogFiles.readEndMarker(of: connection.path)
+        try LogEndMarker.require(stored, isReachedBy: LogContents(connection))
         endMarker = LogEndMarker.Writer(of: connection.path, member: identity.member)
         try advanceEndMarker()
+        if stored.count != LogFiles.endMarkerBytes { try endMarker?.reserveSpace() }
     }
 
     /// Makes `checkpointIfDue` prefetch for the next checkpoint. The owner must then close the log before it opens it again.

@@ -101,14 +101,18 @@ struct CommitPipelineTests {
         #expect(replica.node.machine.core.role == .preCandidate)
     }
 
-    @Test func ttlStartsWhenTheLeaderAppendsTheCommand() throws {
+    @Test func ttlStartsOnTheLeadersClockOnceThatIsNoEstimate() throws {
         let replica = host.makeReplica(voters: 1)
         replica.start {}
         var command = Command(.set, "/k")
         command.ttl = 3
         _ = replica.writes.propose(command, client: []) { _ in }
         while !host.endOfTick.isEmpty { host.endOfTick.removeFirst()() }
+        completePersists(replica)
+        #expect(!host.applied.contains { $0.payload.kind == EntryKind.keys.rawValue })
         host.monotonic += 1000
+        replica.context.clock.lead(in: replica.node.term)
+        replica.peers.handle(.linkLost(MemberID(2), .outgoing))
         completePersists(replica)
         #expect(CommandCodec.decode(try #require(host.applied.last).payload)?.expiration == host.systemTime + 3)
     }

@@ -27,7 +27,7 @@ final class ClockSteps: ReplicaComponent {
     }
 
     /// Sends a new leader's clocks ahead of its entries, so that any successor that has an entry also has the clock of its TTL.
-    /// An estimate is not final before the log is applied; until then, no member that serves clients is connected.
+    /// An estimate is not final before the log is applied; no TTL starts until then.
     func handleElection() {
         guard !clock.isEstimated else { return }
         clock.lead(in: raft.term)

@@ -40,6 +40,8 @@ final class ForwardedWrites: ReplicaComponent {
         // A proposal can legitimately be this old if it had to wait for a leader.
         let maxAge = context.requestTimeout
         let isImplausible = { (payload: EntryPayload) in
+            // These are stamped when they are appended.
+            if CommandCodec.hasTTL(payload) { return false }
             let age = now.subtractingReportingOverflow(payload.time)
             return age.overflow || age.partialValue.magnitude > maxAge.magnitude
         }

@@ -75,7 +75,7 @@ package final class RaftNode {
     private func stepOnce(_ event: ReplicaEvent) {
         var effects = ReplicaEffects()
         let now = timers.monotonicMilliseconds
-        machine.clock = (clock.now, clock.ttlClockOffset)
+        machine.clock = clock.isEstimated ? nil : (clock.now, clock.ttlClockOffset)
         machine.handle(event, at: now, into: &effects)
         replica?.execute(effects)
         scheduleTimer()
