@@ -7,7 +7,7 @@ import StorageFiles
 import Testing
 import V2Store
 
-@Suite("The start of a state database whose WAL has lost frames")
+@Suite("The start after a power loss")
 struct PowerLossStartTests {
     private static let path = "/sim/m/tree.db"
     private static let frameBytes = 24 + 4096
@@ -44,6 +44,18 @@ struct PowerLossStartTests {
         try store.close()
         try StateWriter.verify(Self.path)
         return (doubt, store.state.applied.index, wal.isCorrupted)
+    }
+
+    @Test func endMarkerOfANewLogSurvivesAPowerLoss() throws {
+        try FileSystem.$simulated.withValue(SimulatedDisk.files) {
+            let (disk, path) = (SimulatedDisk(seed: 1), "/sim/m/log.db")
+            try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: MemberID(2), origin: "test"))
+            let log = try LogStore(path)
+            try log.startMarkingEnd()
+            disk.crash("/sim/m", seed: 1, keep: .nothing)
+            log.closeWithoutWriting()
+            withExtendedLifetime(disk) { #expect(LogFiles.readEndMarker(of: path).count == LogFiles.endMarkerBytes) }
+        }
     }
 
     @Test func powerLossAtAnyCallLeavesConsistentFileThatNeedsNoVerification() throws {
