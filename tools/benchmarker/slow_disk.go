@@ -3,6 +3,7 @@ package main
 import (
 	"os/exec"
 	"syscall"
+	"time"
 )
 
 // The requests a second of each of the three loads that run together.
@@ -15,6 +16,8 @@ func (m *member) restartWithSlowDisk() {
 		"-e", "inject=fsync,fdatasync:delay_enter=300000", program(current.Server)}
 	m.process = launch(current.Server, exec.Command("strace", append(arguments, m.flags...)...))
 	m.connect()
+	// Lets the member finish its start.
+	time.Sleep(3 * time.Second)
 }
 
 func measureSlowDisk(f figures) {
