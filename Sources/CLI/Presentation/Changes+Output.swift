@@ -27,7 +27,10 @@ extension ChangeAction {
 extension KeyState {
     /// The value and the counters, under the names that the key's API gives them.
     package func jsonFields(in space: KeySpace) -> [JSONField] {
-        let contents: [JSONField] = isDirectory ? [("dir", .bool(true))] : JSONValue.fields("value", bytes: value)
+        let contents: [JSONField] =
+            if isDirectory { [("dir", .bool(true))] } else if ValueDisplay.isSecret(value) { [("hidden", .bool(true))] } else {
+                JSONValue.fields("value", bytes: value)
+            }
         switch space {
         case .v2:
             return contents + [

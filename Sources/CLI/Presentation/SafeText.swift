@@ -32,6 +32,15 @@ package enum SafeText {
         return result
     }
 
+    /// The same for a key range, whose zero bytes and invalid UTF-8 are harmless, and stay as etcdctl prints them.
+    package static func printable(bytes: [UInt8]) -> [UInt8] {
+        let parts = bytes.split(separator: 0, omittingEmptySubsequences: false).map { part -> [UInt8] in
+            let text = String(decoding: part, as: UTF8.self)
+            return printable(text) == text ? Array(part) : Array(printable(text).utf8)
+        }
+        return Array(parts.joined(separator: [0]))
+    }
+
     /// Returns one word for a POSIX shell, zsh or fish. zsh expands `=ls`, and in fish a backslash escapes even within single quotes.
     package static func shellQuoted(_ text: String) -> String {
         let isPlain = text.unicodeScalars.allSatisfy {

@@ -54,4 +54,21 @@ struct TerminalTests {
         // The lock file is empty after a clean shutdown.
         #expect(eventually(within: 20) { Files.size(testDir("data") + "/member/lock") == 0 })
     }
+
+    @Test func namesOfUsersAndRolesCannotControlTheTerminal() throws {
+        let name = "x\u{1b}[2J\u{9b}"
+        let store = try RevertFixture(flags: ["--bcrypt-cost", "4"])
+        let commands = [
+            ("3", "user add \(name):p"), ("3", "role add \(name)"), ("3", "user grant-role \(name) \(name)"),
+            ("3", "role grant-permission \(name) read \(name)"), ("3", "user list"),
+            ("3", "role list"),
+            ("3", "user get \(name) --detail"), ("2", "user add \(name):p"), ("2", "user list"),
+        ]
+        for (api, line) in commands {
+            let words = ["--endpoints", "http://127.0.0.1:\(store.server.port)"] + line.components(separatedBy: " ")
+            let run = try Run(Program.client, words, environment: ["ETCDCTL_API": api])
+            #expect(run.succeeded && run.text.contains("[2J"), "\(run.text.debugDescription)")
+            #expect(!run.text.contains("\u{1b}") && !run.text.contains("\u{9b}"), "\(run.text.debugDescription)")
+        }
+    }
 }

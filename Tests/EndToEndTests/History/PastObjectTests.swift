@@ -95,6 +95,16 @@ struct PastObjectTests {
         }
     }
 
+    @Test func jsonHidesTheSecretDataThatTheTextHides() throws {
+        let (store, key) = (try RevertFixture(), "/registry/secrets/default/db")
+        try store.put([key: object("Secret", "db", #","data":{"password":"bmV3bmV3"}"#)])
+        var outputs = [try store.ctl("history", key, "-w", "json"), try store.ctl("diff", "--from", "@1", "-w", "json")]
+        for words in [["history", key], ["diff", "--from", "@1"], ["log"], ["ls", "--v3"], ["get", key, "--v3"]] {
+            outputs.append(try Run(Program.offlineTool, [words[0], store.server.directory, "--json"] + words[1...]).text)
+        }
+        for text in outputs { #expect(text.contains(#""hidden""#) && !text.contains("bmV3bmV3"), "\(text)") }
+    }
+
     @Test func secretDataIsHiddenUnlessAskedFor() throws {
         let store = try RevertFixture()
         for value in ["b2xkb2xk", "bmV3bmV3"] {

@@ -144,8 +144,9 @@ private struct NodeJSON: Encodable {
 }
 
 private struct KeyJSON: Encodable {
-    let key, value: String
-    let keyBase64, valueBase64: String?
+    let key: String
+    let keyBase64, value, valueBase64: String?
+    let hidden: Bool?
     let createRevision, modRevision, version: Int64
     /// The lease ID in 16 hexadecimal digits, as etcdctl prints it.
     let lease: String?
@@ -153,7 +154,8 @@ private struct KeyJSON: Encodable {
     init(_ state: KeyValue) {
         let (key, value) = (BytesJSON(state.key), BytesJSON(state.value))
         (self.key, keyBase64) = (key.text, key.base64)
-        (self.value, valueBase64) = (value.text, value.base64)
+        (self.value, valueBase64, hidden) =
+            ValueDisplay.isSecret(state.value) ? (nil, nil, true) : (value.text, value.base64, nil)
         (createRevision, modRevision, version) = (state.created, state.modified, state.version)
         let digits = String(UInt64(bitPattern: state.lease), radix: 16)
         lease = state.lease == 0 ? nil : String(repeating: "0", count: 16 - digits.count) + digits

@@ -111,8 +111,9 @@ struct LogCommand: ParsableCommand {
 
 private struct EntryJSON: Encodable {
     let index, term: UInt64
-    let kind, operation, path, value, client: String
-    let pathBase64, valueBase64: String?
+    let kind, operation, path, client: String
+    let pathBase64, value, valueBase64: String?
+    let hidden: Bool?
     let time: String?
     let request: UInt64
     let knownCommitted: Bool
@@ -131,7 +132,7 @@ private struct EntryJSON: Encodable {
         operation = line.operation
         let (path, value) = (BytesJSON(payload.path), BytesJSON(line.value))
         (self.path, pathBase64) = (path.text, path.base64)
-        (self.value, valueBase64) = (value.text, value.base64)
+        (self.value, valueBase64, hidden) = ValueDisplay.isSecret(line.value) ? (nil, nil, true) : (value.text, value.base64, nil)
         client = String(decoding: payload.client, as: UTF8.self)
         time = payload.time == 0 ? nil : TimestampFormat.format(payload.time)
         request = payload.request

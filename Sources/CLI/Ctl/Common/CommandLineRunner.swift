@@ -1,4 +1,5 @@
 import GoCompat
+import Presentation
 import Recovery
 
 /// Resolves a command line to a command, parses its flags and runs it, or prints help.
@@ -35,7 +36,7 @@ struct CommandLineRunner: Sendable {
             }
             return 0
         } catch let failure as CommandError {
-            context.console.err(failure.text)
+            context.console.err(SafeText.printable(failure.text))
             return failure.status
         } catch let error as RecoveryError {
             context.console.errorLine("Error: \(error)")

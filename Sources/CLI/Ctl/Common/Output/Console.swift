@@ -1,4 +1,5 @@
 import GoCompat
+import Presentation
 import Recovery
 
 #if canImport(Glibc)
@@ -24,6 +25,8 @@ package struct Console: Sendable {
     var readInputLine: @Sendable () -> [UInt8] = { [] }
 
     package func line(_ text: String) { out(text + "\n") }
+    /// For a line with names that a client has chosen.
+    func safeLine(_ text: String) { line(SafeText.printable(text)) }
     package func errorLine(_ text: String) { err(text + "\n") }
 
     /// Reports progress on standard error, if that is a terminal, for as long as the result exists.

@@ -1,3 +1,5 @@
+import Presentation
+
 #if canImport(Glibc)
     import Glibc
 #elseif canImport(Musl)
@@ -39,6 +41,7 @@ struct OutputStyle: Sendable {
     ///
     /// - Parameter paint: Colours a cell, given its text and column, after the widths are computed.
     static func table(_ header: [String], _ rows: [[String]], paint: (String, Int) -> String = { cell, _ in cell }) -> String {
+        let rows = rows.map { $0.map(SafeText.printable) }
         let widths = header.indices.map { column in ([header] + rows).map { column < $0.count ? $0[column].count : 0 }.max() ?? 0
         }
         func line(_ cells: [String], _ paint: (String, Int) -> String) -> String {

@@ -1,5 +1,6 @@
 import GoCompat
 import HTTPTransport
+import Presentation
 
 /// Helpers for the `user`, `role` and `auth` commands, whose failed requests exit with status 1.
 extension Invocation {
@@ -46,7 +47,7 @@ enum UserCommands {
         let found = try await invocation.withAuthClient { client in
             try await client.sendAuthRequest(Users.self, .read(auth: "users"), before: invocation.deadline)
         }
-        for user in found.users ?? [] { invocation.console.line(user.user) }
+        for user in found.users ?? [] { invocation.console.line(SafeText.escaped(user.user.utf8)) }
     }
 
     /// Takes the password from `name:password`, or prompts for it.
@@ -56,7 +57,7 @@ enum UserCommands {
         let name = String(words.first ?? "")
         let password = words.count > 1 ? String(words[1]) : try newPassword(invocation)
         try await change(invocation, UserChange(user: name, password: password))
-        invocation.console.line("User \(name) created")
+        invocation.console.safeLine("User \(name) created")
     }
 
     @Sendable static func get(_ invocation: Invocation) async throws {
@@ -64,9 +65,9 @@ enum UserCommands {
         let user = try await invocation.withAuthClient { client in
             try await client.sendAuthRequest(UserRecord.self, .read(auth: "users/\(name)"), before: invocation.deadline)
         }
-        invocation.console.line("User: \(user.user)")
+        invocation.console.safeLine("User: \(user.user)")
         // As in etcdctl, a space precedes each role.
-        invocation.console.line("Roles: \((user.roles ?? []).map { " " + $0.role }.joined())")
+        invocation.console.safeLine("Roles: \((user.roles ?? []).map { " " + $0.role }.joined())")
     }
 
     @Sendable static func remove(_ invocation: Invocation) async throws {
@@ -74,7 +75,7 @@ enum UserCommands {
         _ = try await invocation.withAuthClient { client in
             try await client.sendAuthRequest(.remove(auth: "users/\(name)"), before: invocation.deadline)
         }
-        invocation.console.line("User \(name) removed")
+        invocation.console.safeLine("User \(name) removed")
     }
 
     @Sendable static func passwd(_ invocation: Invocation) async throws {
@@ -96,7 +97,7 @@ enum UserCommands {
         let roles = invocation.flags.string("roles")
         guard !roles.isEmpty else { throw CommandError(lines: "No roles specified; please use `--roles`") }
         try await change(invocation, make(name, roles.split(separator: ",", omittingEmptySubsequences: false).map(String.init)))
-        invocation.console.line("User \(name) updated")
+        invocation.console.safeLine("User \(name) updated")
     }
 
     private static func change(_ invocation: Invocation, _ change: UserChange) async throws {
@@ -128,7 +129,7 @@ enum RoleCommands {
                 throw UnexpectedResponse.unexpectedStatus(401)
             }
         }
-        for role in found.roles ?? [] { invocation.console.line(role.role) }
+        for role in found.roles ?? [] { invocation.console.line(SafeText.escaped(role.role.utf8)) }
     }
 
     @Sendable static func add(_ invocation: Invocation) async throws {
@@ -142,7 +143,7 @@ enum RoleCommands {
             _ = try await client.sendAuthRequest(
                 .change(auth: "roles/\(name)", RoleChange(role: name, permissions: .init())), before: invocation.deadline)
         }
-        invocation.console.line("Role \(name) created")
+        invocation.console.safeLine("Role \(name) created")
     }
 
     @Sendable static func get(_ invocation: Invocation) async throws {
@@ -150,10 +151,10 @@ enum RoleCommands {
         let role = try await invocation.withAuthClient { client in
             try await client.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"), before: invocation.deadline)
         }
-        invocation.console.line("Role: \(role.role)")
+        invocation.console.safeLine("Role: \(role.role)")
         for (title, patterns) in [("KV Read:", role.permissions?.kv.read), ("KV Write:", role.permissions?.kv.write)] {
             invocation.console.line(title)
-            for pattern in patterns ?? [] { invocation.console.line("\t\(pattern)") }
+            for pattern in patterns ?? [] { invocation.console.safeLine("\t\(pattern)") }
         }
     }
 
@@ -162,7 +163,7 @@ enum RoleCommands {
         _ = try await invocation.withAuthClient { client in
             try await client.sendAuthRequest(.remove(auth: "roles/\(name)"), before: invocation.deadline)
         }
-        invocation.console.line("Role \(name) removed")
+        invocation.console.safeLine("Role \(name) removed")
     }
 
     @Sendable static func grant(_ invocation: Invocation) async throws {
@@ -190,6 +191,6 @@ enum RoleCommands {
         _ = try await invocation.withAuthClient { client in
             try await client.sendAuthRequest(.change(auth: "roles/\(name)", change), before: invocation.deadline)
         }
-        invocation.console.line("Role \(name) updated")
+        invocation.console.safeLine("Role \(name) updated")
     }
 }

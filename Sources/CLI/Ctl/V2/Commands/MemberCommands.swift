@@ -24,10 +24,10 @@ enum MemberCommands {
         for member in members {
             let peerURLs = member.peerURLs.joined(separator: ",")
             if member.name.isEmpty {
-                invocation.console.line("\(member.id)[unstarted]: peerURLs=\(peerURLs)")
+                invocation.console.safeLine("\(member.id)[unstarted]: peerURLs=\(peerURLs)")
             } else {
                 let clientURLs = member.clientURLs.joined(separator: ",")
-                invocation.console.line(
+                invocation.console.safeLine(
                     "\(member.id): name=\(member.name) peerURLs=\(peerURLs) clientURLs=\(clientURLs) "
                         + "isLeader=\(member.id == leader.id)")
             }

@@ -1,6 +1,7 @@
 import EtcdProto
 import FoundationEssentials
 import GoCompat
+import Presentation
 import SwiftProtobuf
 
 /// The v3 `role` commands.
@@ -28,7 +29,7 @@ extension V3 {
             guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("role list command requires no arguments") }
             let response = try await invocation.connect().call(.roleList)
             try invocation.printer.print(
-                response, simple: { Lines(response.roles.map { [$0] }) },
+                response, simple: { Lines(response.roles.map { [SafeText.escaped($0.utf8)] }) },
                 fields: { Lines("\"Roles\" :" + response.roles.map { " " + GoFormat.quoted($0) }.joined()) })
         }
 
@@ -102,7 +103,7 @@ extension V3.Printer {
                 {
                     lines.add(title)
                     for permission in permissions where permission.permType != excludedType {
-                        lines.add(Self.line(permission))
+                        lines.add(SafeText.printable(bytes: Self.line(permission)))
                     }
                 }
                 return lines

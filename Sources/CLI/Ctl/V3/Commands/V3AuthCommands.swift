@@ -1,4 +1,5 @@
 import EtcdProto
+import Presentation
 import SwiftProtobuf
 
 /// The v3 `auth` commands.
@@ -85,7 +86,7 @@ extension V3 {
                     response,
                     simple: { Lines("User: \(name)", "Roles:" + response.roles.map { " " + $0 }.joined()) }, fields: nil)
             }
-            invocation.console.line("User: \(name)")
+            invocation.console.safeLine("User:  \(name)")
             for role in response.roles {
                 invocation.console.line("")
                 try invocation.printer.print(
@@ -97,7 +98,7 @@ extension V3 {
             guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("user list command requires no arguments") }
             let response = try await invocation.connect().call(.userList)
             try invocation.printer.print(
-                response, simple: { Lines(response.users.map { [$0] }) }, fields: nil)
+                response, simple: { Lines(response.users.map { [SafeText.escaped($0.utf8)] }) }, fields: nil)
         }
 
         @Sendable static func changePassword(_ invocation: Invocation) async throws {

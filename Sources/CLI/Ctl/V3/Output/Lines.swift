@@ -1,3 +1,5 @@
+import Presentation
+
 extension V3 {
     /// Command output, held as bytes because keys and values need not be valid UTF-8.
     struct Lines: Equatable, Sendable {
@@ -7,8 +9,9 @@ extension V3 {
 
         init(_ lines: String...) { for line in lines { add(line) } }
 
+        /// Text may have names that a client has chosen, so it is made safe for a terminal.
         mutating func add(_ line: String) {
-            bytes += line.utf8
+            bytes += SafeText.printable(line).utf8
             bytes.append(UInt8(ascii: "\n"))
         }
 
@@ -28,7 +31,7 @@ enum FramedTable {
 
     static func text(_ header: [String], _ rows: [[String]]) -> String {
         let headerCells = header.map { wrapped($0.uppercased()) }
-        let cells = rows.map { $0.map(wrapped) }
+        let cells = rows.map { $0.map(SafeText.printable).map(wrapped) }
         let widths = header.indices.map { column in
             ([headerCells] + cells).flatMap { column < $0.count ? $0[column].map(\.count) : [] }.max() ?? 0
         }

@@ -27,7 +27,8 @@ extension V3 {
             switch format {
             case .simple: return console.write(renderers.simple().bytes)
             case .fields: if let fields = renderers.fields { return console.write(fields().bytes) }
-            case .json: if let json = renderers.json { return console.line(json()) }
+            case .json:
+                if let json = renderers.json { return console.style.isTerminal ? console.safeLine(json()) : console.line(json()) }
             case .protobuf: if let protobuf = renderers.protobuf { return console.write(protobuf()) }
             case .table: if let table = renderers.table { return console.out(table()) }
             }
