@@ -119,6 +119,18 @@ struct ArchiveLifeCycleTests {
         #expect(try archive.pruning(seconds: 15, now: 0).files == [])
     }
 
+    @Test(arguments: [15, 2])
+    func bootsWithAnOldClockExpireNothing(firstBoot: Int) throws {
+        let old = 9_000_000
+        let archive = try CompressedArchive(ModelLog(clockSteps: [firstBoot: -old, 26: old, 35: -old, 45: old]))
+        #expect(try archive.pruning(seconds: 1000).files == [])
+    }
+
+    @Test func fileWithinTheRetentionStaysAlthoughALaterBaseIsOlder() throws {
+        let archive = try CompressedArchive(ModelLog(clockSteps: [23: 30, 24: -30]))
+        #expect(try archive.pruning(seconds: 15).kept?.index == 20)
+    }
+
     @Test func corruptOrForeignBaseStopsPruning() throws {
         let (archive, name) = (try CompressedArchive(), ArchivingMember.base(30))
         let forked = try ArchivingMember(archive.scratch("b"), ModelLog(fork: 20)).directory.history + name

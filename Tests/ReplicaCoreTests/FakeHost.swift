@@ -138,6 +138,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func checkState(onSound: @escaping () -> Void) {}
     var archiveReports: [ArchiveReport] { [] }
     func passToArchiver(_ report: StateReport, from member: MemberID) {}
+    func archive(upTo index: Index) {}
     func suspendArchiving(_ isSuspended: Bool) {}
     func recordDivergence() {}
     func refresh(createsBallast: Bool) {}

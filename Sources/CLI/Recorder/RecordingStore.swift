@@ -68,6 +68,7 @@ final class RecordingStore {
         try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: log.tail.position.index)
         nextCompaction = machine.revisions.current
         archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
+        archiver.archive(upTo: machine.applied.index.value)
         archiver.start()
     }
 

@@ -7,7 +7,9 @@ package struct ArchiverStatus: Equatable, Sendable {
         /// The newest entry that has arrived; 0 if none has.
         package var index: UInt64 = 0
         package var time: Int64 = 0
-        /// The nanoseconds for which the oldest file that has not arrived has waited; 0 if there is none.
+        /// The newest base snapshot that has arrived; 0 if none has.
+        package var baseIndex: UInt64 = 0
+        /// The nanoseconds for which the oldest entry or base snapshot that has not arrived has waited; 0 if there is none.
         package var lag: Int64 = 0
         /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`.
         package var isRestorable = false
@@ -35,6 +37,8 @@ package struct ArchiverStatus: Equatable, Sendable {
     /// When this member last made and verified a backup or a base snapshot.
     package var backupTime: Int64?
     package var destinations: [Destination] = []
+    /// The reason why a `forget` cannot remove the history yet, for an operator.
+    package var forgettingObstacle: String?
 
     package init() {}
 }

@@ -39,7 +39,8 @@ package struct RetainedWindow: Equatable, Sendable {
         switch moment {
         case .index(let index): start.index > index
         case .revision(let revision): start.revision(of: space) > revision
-        case .time(let time): start.time > time
+        // The state that an import starts from has no time.
+        case .time(let time): start.time == 0 ? start.index > 0 && (end.time == 0 || end.time > time) : start.time > time
         }
     }
 }

@@ -47,6 +47,8 @@ package struct TimeSearch {
     /// The latest time since the last crossing; nil while the clock is before `time`.
     private var peak: Int128?
     private var hasEarlierEntry = false
+    /// Whether a window starts with keys whose changes have no record, as after an import.
+    private var hasUnrecordedPast = false
     private var firstLaterEntry: (index: UInt64, time: Int128)?
 
     /// - Parameters:
@@ -82,6 +84,7 @@ package struct TimeSearch {
         }
         let choices = found.compactMap { $0 }.sorted()
         guard found.count == 1 else { throw .unclearTime(UnclearTime(.ambiguous, choices: choices)) }
+        if !hasEarlierEntry, readings[0].hasUnrecordedPast { return nil }
         guard hasEarlierEntry || choices.isEmpty else { throw .unclearTime(UnclearTime(.beforeFirstEntry, choices: choices)) }
         return choices.first
     }
@@ -101,7 +104,10 @@ package struct TimeSearch {
     }
 
     /// Adds the state at which a window starts. The states before it are unknown.
-    package mutating func startWindow(at start: HistoryPosition) { add(start.index, start.time, previous: nil) }
+    package mutating func startWindow(at start: HistoryPosition) {
+        if start.time == 0, start.index > 0 || start.revision > 1 { hasUnrecordedPast = true }
+        add(start.index, start.time, previous: nil)
+    }
 
     package mutating func addEntry(_ index: UInt64, time: Int64) { add(index, time, previous: max(index, 1) - 1) }
 
@@ -134,7 +140,7 @@ package struct TimeSearch {
 }
 
 extension HistoryError {
-    /// The state before the first entry, if a time lies before that. A listing of changes may start there, since it omits nothing.
+    /// The empty state of a new cluster, if a time lies before that. A listing of changes may start there, since it omits nothing.
     package var initialIndex: UInt64? {
         guard case .unclearTime(let unclear) = self, unclear.reason == .beforeFirstEntry else { return nil }
         return unclear.choices.first

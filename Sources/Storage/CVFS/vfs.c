@@ -63,6 +63,8 @@ static int file_write(sqlite3_file *base, const void *buffer, int amount, sqlite
     file->written_end = offset + amount;
     file->requests += !is_adjacent + (int)(file->written_end / ETCLITE_REQUEST_BYTES - start / ETCLITE_REQUEST_BYTES);
     if (file->requests < ETCLITE_SLICE_REQUESTS) return SQLITE_OK;
+    /* On a slow disk the syncs alone would keep the writer behind. Without any, the last one would look like a disk that hangs. */
+    if (file->requests < ETCLITE_SLICE_REQUESTS * ETCLITE_SLICES_WHEN_BEHIND && pacer.is_behind(pacer.context)) return SQLITE_OK;
     /* This sync guarantees nothing, so buffered data stays buffered. */
     file->requests = 0;
     result = timed_sync(file->real, SQLITE_SYNC_NORMAL | SQLITE_SYNC_DATAONLY);

@@ -108,13 +108,34 @@ package final class RecordedHistory: ChangeSource {
 
     // MARK: ChangeSource
 
+    /// The entries after the last recorded one. They decide what a later time means.
+    package enum Sequel {
+        /// Nothing: this is the present state.
+        case nothing
+        /// Possibly entries that an archive or a backup lacks.
+        case unknown
+        /// Entries that cannot be read; the text is the error.
+        case unreadable(String)
+        /// The entries of the Raft log after `start`.
+        case log(start: UInt64, entries: [HistoryPosition], steps: [ClockStep])
+    }
+
     package func index(at moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64 {
-        guard let newest = windows.last?.end else { throw .notRetained([]) }
+        try index(at: moment, in: space, followedBy: .nothing)
+    }
+
+    /// Resolves a moment. Every command does so here, whatever its source.
+    ///
+    /// - Parameter last: The last entry that a time may mean, if that is not the last recorded one.
+    package func index(at moment: Moment, in space: KeySpace, followedBy sequel: Sequel, last: UInt64? = nil) throws(HistoryError)
+        -> UInt64
+    {
         switch moment {
         case .index(let index):
             try windows.require(after: index, upTo: index)
             return index
         case .revision(let revision):
+            guard let newest = windows.last?.end else { throw .notRetained([]) }
             guard let window = windows.first(where: { $0.end.revision(of: space) >= revision }) else { throw .notYet(newest) }
             if window.start.revision(of: space) == revision { return window.start.index }
             guard window.start.revision(of: space) < revision,
@@ -127,14 +148,34 @@ package final class RecordedHistory: ChangeSource {
             else { throw .notRetained(windows) }
             return index
         case .time(let time):
-            let found = try TimeSearch.index(
-                at: time, steps: time == .max ? [] : clockSteps(), last: newest.index, scan: addTimes)
-            guard let found else { throw .notRetained(windows) }
-            return found
+            guard let last = last ?? windows.last?.end.index else { throw .notRetained([]) }
+            let found = time == .max ? last : try search(for: time, followedBy: sequel, last: last)
+            guard found >= last else { return found }
+            switch sequel {
+            case .nothing, .log: break
+            case .unknown: if time < .max { try TimeSearch.require(time, isNear: position(at: last)) }
+            case .unreadable(let reason): throw .unreadable(reason)
+            }
+            return last
         }
     }
 
-    package func clockSteps() throws(HistoryError) -> [ClockStep] {
+    private func search(for time: Int64, followedBy sequel: Sequel, last: UInt64) throws(HistoryError) -> UInt64 {
+        var steps = try clockSteps()
+        if case .log(_, _, let later) = sequel { steps += later }
+        let found = try TimeSearch.index(at: time, steps: steps, last: last) { (search) throws(HistoryError) in
+            try addTimes(to: &search)
+            guard case .log(let start, let entries, _) = sequel else { return }
+            if start > windows.last?.end.index ?? 0, let first = entries.first(where: { $0.time != 0 }) {
+                search.startWindow(at: first)
+            }
+            for entry in entries { search.addEntry(entry.index, time: entry.time) }
+        }
+        guard let found else { throw .notRetained(windows) }
+        return found
+    }
+
+    private func clockSteps() throws(HistoryError) -> [ClockStep] {
         var steps: [ClockStep] = []
         for part in parts where part.segment.header.hasClockSteps {
             steps += try read(part) { (segment) throws(StorageError) in try segment.clockSteps(after: part.start, upTo: part.end)
@@ -144,7 +185,7 @@ package final class RecordedHistory: ChangeSource {
     }
 
     /// Adds all entries to a search. Only the segments in which the clock may pass its time are opened.
-    package func addTimes(to search: inout TimeSearch) throws(HistoryError) {
+    private func addTimes(to search: inout TimeSearch) throws(HistoryError) {
         for window in windows {
             search.startWindow(at: window.start)
             for part in parts where window.contains(part.end) {

@@ -84,7 +84,7 @@ extension HistoryExtent {
 }
 
 extension HistoryDirectory.Gap {
-    /// Members with the same command share the work, so a disk of each host has only a part.
+    /// A member lacks the entries that it got by a snapshot.
     package static let remedy =
         "if --archive-command writes to each host's own disk, copy the files of all hosts into one directory"
 

@@ -144,14 +144,7 @@ extension HistoryExtent {
         let position: HistoryPosition
         do throws(HistoryError) {
             if case .index(let index) = moment { try windows.require(after: index, upTo: index) }
-            position = try history.position(at: history.index(at: moment, in: space))
-            // The file with the next entry has proved to be unusable.
-            if case .time = moment, position.index == history.windows.last?.end.index, position.index != windows.last?.end.index {
-                throw .notRetained(windows)
-            }
-            if case .time(let time) = moment, position.index == windows.last?.end.index, unreadableAfterEnd.isEmpty {
-                try TimeSearch.require(time, isNear: position)
-            }
+            position = try history.position(at: history.index(at: moment, in: space, followedBy: sequel(of: history)))
         } catch {
             switch error {
             case .notRetained: throw rejection("the archive does not have the state at that moment")
@@ -161,11 +154,17 @@ extension HistoryExtent {
             case .unreadable(let reason): throw rejection(reason)
             }
         }
-        if case .time = moment, position.index == windows.last?.end.index, !unreadableAfterEnd.isEmpty {
-            throw rejection("the archive continues after \(position.label), but those entries cannot be read")
-        }
         try requireRestorable(position)
         return position
+    }
+
+    private func sequel(of part: RecordedHistory) -> RecordedHistory.Sequel {
+        // Otherwise the file with the next entry has proved to be unusable.
+        guard let end = windows.last?.end, end.index == part.windows.last?.end.index else {
+            return .unreadable("the archive does not have the state at that moment")
+        }
+        return unreadableAfterEnd.isEmpty
+            ? .unknown : .unreadable("the archive continues after \(end.label), but those entries cannot be read")
     }
 
     fileprivate func requireRestorable(_ position: HistoryPosition) throws(RecoveryError) {

@@ -37,7 +37,10 @@ package enum Compaction {
                 try before.require(source.stateReader.state(), file: directory.stateDatabase)
                 let expected = try source.currentState(progress).state
                 progress?("copying the state database", 0, nil)
-                if source.hasStateDatabase { try StateCopy.make(of: directory, to: target.stateDatabase) }
+                if source.hasStateDatabase {
+                    try StateCopy.make(of: directory, to: target.stateDatabase)
+                    try StateCopy.removeLeftovers(from: target.stateDatabase)
+                }
                 let state = try StateCopy.catchUp(
                     target.stateDatabase, with: source.log, upTo: source.committed, historyEvents: source.historyEvents,
                     progress: progress)

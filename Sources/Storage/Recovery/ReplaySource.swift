@@ -97,10 +97,12 @@ struct ReplaySource {
 
     /// Searches the history and the log after it, or only the log if that was never compacted.
     private func index(atTime time: Int64) throws(HistoryError) -> UInt64 {
-        let recorded = log.compactionPoint == .origin ? nil : history.history
-        let recordedEnd = recorded?.windows.last?.end.index ?? 0
-        let start = max(log.compactionPoint.position.index, Index(recordedEnd))
-        var steps = try recorded?.clockSteps() ?? []
+        let recorded: RecordedHistory
+        do { recorded = log.compactionPoint == .origin ? try RecordedHistory([]) : history.history } catch {
+            throw .unreadable(error.description)
+        }
+        let start = max(log.compactionPoint.position.index, Index(recorded.windows.last?.end.index ?? 0))
+        var steps: [ClockStep] = []
         var tail: [HistoryPosition] = []
         do throws(StorageError) {
             if start < (try log.last()) {
@@ -111,14 +113,9 @@ struct ReplaySource {
                 }
             }
         } catch { throw .unreadable(error.description) }
-        let found = try TimeSearch.index(at: time, steps: steps, last: tail.last?.index ?? start.value) {
-            (search) throws(HistoryError) in
-            try recorded?.addTimes(to: &search)
-            if start.value > recordedEnd, let first = tail.first(where: { $0.time != 0 }) { search.startWindow(at: first) }
-            for entry in tail { search.addEntry(entry.index, time: entry.time) }
-        }
-        guard let found else { throw .notRetained(history.windows) }
-        return found
+        return try recorded.index(
+            at: .time(time), in: .v3, followedBy: .log(start: start.value, entries: tail, steps: steps),
+            last: tail.last?.index ?? start.value)
     }
 
     private func requireStart(_ replay: HistoryReplay, upTo limit: UInt64) throws(StorageError) {

@@ -12,6 +12,7 @@ package struct RestoreVerification: Sendable {
         package var timeline: Timeline?
         package var segments = 0
         package var bases = 0
+        package var end: HistoryPosition?
         package var gaps: [HistoryDirectory.Gap] = []
         /// One for each window without gaps that could be replayed to its end.
         package var replays: [HistoryReplay.Report] = []
@@ -73,7 +74,7 @@ package struct RestoreVerification: Sendable {
     {
         let timeline = try ArchivedTimeline(result.path, source: source)
         let history = try timeline.open(progress: progress)
-        (result.timeline, result.gaps) = (history.timeline, history.gaps)
+        (result.timeline, result.gaps, result.end) = (history.timeline, history.gaps, history.windows.last?.end)
         (result.segments, result.bases) = (history.segments.count, history.bases.count)
         for file in history.unreadable { report(file.error) }
         problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }

@@ -94,14 +94,12 @@ package final class StoreView {
     /// Resolves a moment; nil stands for the present. That fails if corruption hides the latest changes, so that an earlier state
     /// is never taken for the present one.
     package func index(at moment: Moment?, in space: KeySpace) throws(HistoryError) -> UInt64 {
-        let last = lastIndex
-        if let moment, moment != .latest {
-            let index = try changes.index(at: moment, in: space)
-            guard case .time(let time) = moment, index >= last else { return index }
-            if kind != .directory, store.staleness == nil { try TimeSearch.require(time, isNear: current()) }
+        var sequel: RecordedHistory.Sequel = kind == .directory ? .nothing : .unknown
+        if let staleness = store.staleness {
+            sequel = .unreadable(
+                "\(staleness). The last readable state is that of index \(lastIndex); name that index to read it")
         }
-        guard let staleness = store.staleness else { return last }
-        throw .unreadable("\(staleness). The last readable state is that of index \(last); name that index to read it")
+        return try recorded.index(at: moment ?? .latest, in: space, followedBy: sequel, last: lastIndex)
     }
 
     /// Resolves the moment after which changes are listed, which may be before the first entry.

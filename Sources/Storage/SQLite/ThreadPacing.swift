@@ -8,16 +8,24 @@ package enum ThreadPacing {
 
     private final class Pause {
         let run: () -> Void
+        let isBehind: () -> Bool
 
-        init(_ run: @escaping () -> Void) { self.run = run }
+        init(_ run: @escaping () -> Void, _ isBehind: @escaping () -> Bool) { (self.run, self.isBehind) = (run, isBehind) }
     }
 
-    package static func run<Value, Failure>(pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure)
+    /// - Parameter isBehind: While it returns true, SQLite writes in much larger slices.
+    package static func run<Value, Failure>(
+        pause: @escaping () -> Void, isBehind: @escaping () -> Bool = { false }, _ body: () throws(Failure) -> Value
+    ) throws(Failure)
         -> Value
     {
-        let (previous, context) = (etclite_thread_pacer().pointee, Unmanaged.passRetained(Pause(pause)))
+        let (previous, context) = (etclite_thread_pacer().pointee, Unmanaged.passRetained(Pause(pause, isBehind)))
         etclite_thread_pacer().pointee = etclite_pacer(
             pause: { if let context = $0 { Unmanaged<Pause>.fromOpaque(context).takeUnretainedValue().run() } },
+            is_behind: { context in
+                guard let context else { return 0 }
+                return Unmanaged<Pause>.fromOpaque(context).takeUnretainedValue().isBehind() ? 1 : 0
+            },
             context: context.toOpaque())
         defer {
             etclite_thread_pacer().pointee = previous

@@ -17,9 +17,12 @@ package final class ErasurePass {
     private var remaining: Range<Int>
     private var pending: Set<Int> = []
 
-    /// Throws `rejected` for a file that lacks page checksums or a pointer map.
+    /// Throws `rejected` for a file that lacks page checksums or a pointer map, or has lost pages.
     package init(_ store: StateWriter) throws(StorageError) {
         let connection = store.connection
+        guard !Leftovers.hasPages(connection.path) else {
+            throw .rejected("\(connection.path) has unused pages that cannot be erased; \(Leftovers.remedy)")
+        }
         let (pageBytes, pageCount, vacuumMode) = try mapErrors { () throws(SQLiteError) in
             (
                 try connection.pageBytes(), try connection.integer("PRAGMA page_count"),

@@ -58,12 +58,14 @@ extension StateWriter {
         defer { connection.close() }
         do { guard try Migrator.requireKnown(connection, Schema.state) > 0 else { return } } catch { throw StorageError(error) }
         let state: StateMetadata
-        do { state = try StateCheck.run(StateReader(connection)).state } catch {
+        let leftovers = Leftovers()
+        do { state = try StateCheck.run(StateReader(connection), tolerating: leftovers).state } catch {
             guard case .corrupted(_, let location, let reason) = error, !reason.hasSuffix(StorageError.corruptionRemedy) else {
                 throw error
             }
             throw .corrupted(file: path, location: location, reason: "\(reason); \(StorageError.corruptionRemedy)")
         }
+        leftovers.record(for: path)
         // On a full disk the WAL stays, and the next start verifies the file again.
         guard FileOperations.hasSpaceToCheckpoint(at: path) else { return }
         do {

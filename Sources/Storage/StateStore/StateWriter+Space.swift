@@ -41,6 +41,7 @@ extension StateWriter {
             let spare = spareBytes(isIdle: isIdle) / 4096
             // Each page that is cut off would have to be saved for the transfer.
             guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
+            guard !Leftovers.hasPages(connection.path) else { return false }
             Failpoint.hit("tree.give-back")
             try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
             return true

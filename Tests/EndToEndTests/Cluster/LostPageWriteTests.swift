@@ -112,7 +112,7 @@ struct LostPageWriteTests {
         #expect(server.child.wait(seconds: 60) == .exit(1) && server.log.contains("cannot heal"), "\(server.log)")
     }
 
-    @Test func pageThatBringsBackCompactedRevisionsFailsTheCheck() throws {
+    @Test func pageThatBringsBackCompactedRevisionsIsReportedByTheCheck() throws {
         let server = try Server(testDir("data"))
         for value in ["1", "2", "3", "4"] { try #require(try V3JSONClient(port: server.port).put("k", value) != nil) }
         try server.stop()

@@ -51,17 +51,14 @@ struct ArchiverTests {
         try ledger.expectNoViolations(on: HistoryFiles.restore(testDir("archive"), into: testDir("restored")))
     }
 
-    @Test(arguments: ["dir", "command"])
-    func oneMemberArchivesAndAnotherTakesOverWithoutAGap(destination: String) throws {
+    @Test func oneMemberArchivesAndAnotherTakesOverWithoutAGap() throws {
         let testDir = try TestDirectory()
         let archive = testDir("archive")
-        let command = "mkdir -p \(archive) && cp %p \(testDir("copy.$$")) && mv \(testDir("copy.$$")) \(archive)/%f"
-        let flags = ["--archive-interval", "1s", "--archive-\(destination)", destination == "dir" ? archive : command]
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags)
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags(testDir))
         try cluster.start()
         var count = 0
         func segments() -> Set<String> {
-            Set((Files.names(archive) + HistoryFiles.timelines(in: archive).flatMap(\.closed)).filter { $0.contains("log-") })
+            Set(HistoryFiles.timelines(in: archive).flatMap(\.closed))
         }
         /// Returns the files that one more write adds.
         func write() throws -> Set<String> {
@@ -70,7 +67,7 @@ struct ArchiverTests {
             try #require(try cluster.leader().client().put("/\(count)", "1").isSuccess)
             for member in cluster.running {
                 try #require(try member.client().request("GET", "/v2/keys/\(count)?quorum=true").isSuccess)
-                try member.client().awaitArchived(destination)
+                try member.client().awaitArchived()
             }
             return segments().subtracting(before)
         }
@@ -82,6 +79,27 @@ struct ArchiverTests {
         for member in cluster.members { member.kill() }
         try expectVerified(archive)
         #expect(try HistoryFiles.restore(archive, into: testDir("restored")).files().files.count == count)
+    }
+
+    @Test func lagCountsAWriteThatWaitsForItsFlush() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: flags(testDir))
+        try server.client().awaitArchived()
+        try server.stop()
+        try server.restart(environment: ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
+        #expect(try eventually { try server.client().metric("etclite_archive_lag_seconds{destination=\"dir\"}") ?? 0 > 0 })
+    }
+
+    @Test func verifyAndRestoreRepeatAFailedFetchAndSayHowOldTheEndIs() throws {
+        let testDir = try TestDirectory()
+        try Server(testDir("data"), flags: flags(testDir)).stop()
+        let files = try #require(HistoryFiles.timelines(in: testDir("archive")).first).path
+        let failsFirst = "rmdir \(testDir("failed")) || { mkdir \(testDir("failed")); exit 1; }; "
+        let remote = ["--list-command", failsFirst + "ls \(files)", "--restore-command", failsFirst + "cp \(files)/%f %p"]
+        for command in [["verify"], ["restore", "--data-dir", testDir("new")]] {
+            let run = try Run(Program.offlineTool, command + remote)
+            #expect(run.succeeded && run.text.contains(/archive ends.*s ago/), "\(run.text)")
+        }
     }
 
     @Test func standbyOfRolledBackClusterDoesNotMixItsHistoryIn() throws {

@@ -61,6 +61,15 @@ struct ErasureTests {
         try expectIntactAfterKill(server)
     }
 
+    @Test func forgetDoesNotWaitForAPausedMember() throws {
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        try cluster.start()
+        let leader = try cluster.leader()
+        cluster.followers(of: leader)[0].child?.send(SIGSTOP)
+        let run = try ctl(leader.port, "forget --before now --wait 1s --command-timeout 1h")
+        #expect(run.termination == .exit(1) && run.text.contains("not every member has finished"), "\(run.text)")
+    }
+
     @Test func retentionErasesTheLogOfAQuietMember() throws {
         let server = try Server(testDir("data"), flags: ["--history-retention", "2s"])
         try writeAndDeleteSecrets(server.port)

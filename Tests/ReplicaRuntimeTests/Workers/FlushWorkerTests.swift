@@ -1,6 +1,9 @@
 import Background
+import Codec
 import Glibc
+import MVCC
 import NIOPosix
+import Raft
 import StateStore
 import StateTransfer
 import StorageFiles
@@ -30,6 +33,35 @@ struct FlushWorkerTests {
 
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }
         #expect(completed.value == 2)
+        worker.beginShutdown()
+        worker.submit(.stop)
+        thread.join()
+        withExtendedLifetime(directory) {}
+    }
+
+    @Test func defragmentationDropsThePinsOfCompactedRevisions() async throws {
+        let directory = try TemporaryDirectory()
+        let data = DataDirectory(path: directory.file("data"))
+        _ = try data.openForServing()
+        let store = try StateWriter(data.stateDatabase, historyEvents: 10)
+        let machine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        for index: UInt64 in 1...3 {
+            let payload = MVCCCodec.encode(
+                index < 3 ? .operation(.put(PutRequest(key: [1], value: [1]))) : .compact(revision: 3), time: 1, client: [],
+                request: index)
+            _ = try machine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+        }
+        try store.write(#require(machine.freeze()))
+        let worker = FlushWorker(
+            store: store, directory: data.path, historyEvents: 10, fileLock: StateFileLock(),
+            mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
+            logEvent: { _ in }, fail: { fatalError("\($0)") })
+        worker.revisionPins.hold(2)
+        let thread = WorkerThread(name: "flush") { worker.run() }
+        let failure = await withCheckedContinuation { continuation in
+            worker.erase(isClient: true) { continuation.resume(returning: $0) }
+        }
+        #expect(failure == nil && !worker.revisionPins.isAvailable(2) && worker.compactionReport.deletedRows == 1)
         worker.beginShutdown()
         worker.submit(.stop)
         thread.join()

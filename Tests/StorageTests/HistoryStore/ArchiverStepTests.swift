@@ -31,7 +31,7 @@ private final class SteppedMember {
 
     init(
         retention: Int64 = 24 * 3600 * HistorySettings.second, recordingFrom start: UInt64 = 0, id: UInt64 = 0xab,
-        sharing shared: String? = nil, command: String? = nil
+        sharing shared: String? = nil, command: String? = nil, hasCaughtUp: Bool = true
     ) throws {
         let identity = Identity(member: MemberID(id), cluster: Logs.identity.cluster, origin: "test")
         let member = try RecordingMember(HistoryModel(seed: 1, count: 60), seed: 1, identity: identity)
@@ -54,6 +54,7 @@ private final class SteppedMember {
         archiver = Archiver(
             member.directory, settings, writer: member.writer, logEnd: Index(member.model.last), lock: StateFileLock(), host: host
         )
+        if hasCaughtUp { archiver.mailbox.recordCaughtUp(at: start) }
     }
 
     /// Runs a step at the next second, and then the work that it started. Returns false if there was none.
@@ -74,6 +75,16 @@ private final class SteppedMember {
         for _ in 0..<100 where !step() { return }
         Issue.record("the archiver never finishes")
     }
+
+    /// Makes the state say that its last entry forgets all earlier ones.
+    func applyForgetting() -> Forgetting {
+        var state = member.fixture.store.state
+        state.forgetting = Forgetting(entry: member.applied, upTo: member.applied - 1)
+        member.writer.handleStored(state, timeline: member.writer.progress.timeline, bytes: member.writer.progress.stateBytes)
+        return state.forgetting
+    }
+
+    func run(seconds: Int) { for _ in 0..<seconds { step() } }
 
     /// Runs steps while the reports of `peer` arrive.
     func hear(_ peer: SteppedMember, seconds: Int = 3, status: StateStatus = .serving) {
@@ -110,6 +121,43 @@ struct ArchiverStepTests {
         #expect(try stepped.archived().windows.map { $0.start.index...$0.end.index } == [0...60])
     }
 
+    @Test(arguments: [nil, "ship"])
+    func returningMemberCatchesUpFirstAndGivesANewArchiveNothingForgotten(command: String?) throws {
+        let stepped = try SteppedMember(command: command, hasCaughtUp: false)
+        try stepped.write(upTo: 20)
+        stepped.archiver.mailbox.recordCaughtUp(at: 30)
+        stepped.run(seconds: 3)
+        try stepped.member.flush(upTo: 30)
+        let forgetting = stepped.applyForgetting()
+        stepped.run(seconds: 3)
+        #expect(stepped.delivered == [])
+        stepped.archiver.forget(forgetting) { _ in }
+        stepped.run(seconds: 10)
+        try stepped.write(upTo: 40)
+        #expect(try stepped.archived().restorable.map { $0.start.index...$0.end.index } == [30...40])
+    }
+
+    @Test func forgetWaitsForAFailingArchiveAndSaysSo() throws {
+        let stepped = try SteppedMember()
+        try stepped.write(upTo: 10)
+        try FileOperations.rename(stepped.archive, to: stepped.archive + ".away")
+        try stepped.write(upTo: 20)
+        var isDone = false
+        stepped.archiver.forget(stepped.applyForgetting()) { isDone = $0 == nil }
+        stepped.run(seconds: 100)
+        #expect(!isDone && stepped.archiver.status.forgettingObstacle?.contains("--archive-dir") == true)
+        try FileOperations.rename(stepped.archive + ".away", to: stepped.archive)
+        stepped.run(seconds: 40)
+        #expect(isDone && stepped.segmentEnds == [10, 20] && stepped.archiver.status.forgettingObstacle == nil)
+    }
+
+    @Test func waitOfAnEntryIsNeverUnderstated() {
+        var times = AppliedTimes()
+        for index in 1...5000 { times.record(UInt64(index), at: Int64(index)) }
+        #expect(times.wait(after: 0, at: 6000) == 5999 && times.wait(after: 5000, at: 6000) == 0)
+        #expect((3000..<4000).contains(times.wait(after: 2999, at: 6000)))
+    }
+
     @Test("An archive volume that is mounted again receives what went to the mount point meanwhile")
     func remountedArchiveHasNoGap() throws {
         let stepped = try SteppedMember()
@@ -140,18 +188,17 @@ struct ArchiverStepTests {
 @Suite("History: members that share an archive")
 struct SharedArchiveTests {
     /// Both have archived the entries up to 10, and the second has closed a segment up to 25.
-    private func makePair(_ command: String? = nil, other: String? = nil) throws -> (SteppedMember, SteppedMember) {
+    private func makePair(_ command: String? = nil) throws -> (SteppedMember, SteppedMember) {
         let first = try SteppedMember(id: 1, command: command)
-        let second = try SteppedMember(id: 2, sharing: first.archive, command: other ?? command)
+        let second = try SteppedMember(id: 2, sharing: first.archive, command: command)
         for member in [first, second] { try member.write(upTo: 10) }
         second.hear(first)
         try second.write(upTo: 25)
         return (first, second)
     }
 
-    @Test(arguments: [nil, "ship"])
-    func standbySkipsArchivedEntriesAndTakesOverFromSilentPeer(command: String?) throws {
-        let (first, second) = try makePair(command)
+    @Test func standbySkipsArchivedEntriesAndTakesOverFromSilentPeer() throws {
+        let (first, second) = try makePair()
         try first.write(upTo: 20)
         second.hear(first)
         #expect(second.archiver.status.destinations[0].index == 10)
@@ -162,23 +209,16 @@ struct SharedArchiveTests {
         #expect(second.segmentEnds == [10])
         for _ in 0..<12 { second.step() }
         #expect(second.segmentEnds == [10, 40])
-        #expect(second.delivered.filter(\.isBase).map(\.end) == (command == nil ? [] : [40]))
+        #expect(second.delivered.filter(\.isBase).map(\.end) == [])
         #expect(try second.archived().restorable.map { $0.start.index...$0.end.index } == [0...40])
     }
 
-    @Test func commandThatReachesAnotherPlaceLeavesAVisibleGap() throws {
-        let (first, second) = (try SteppedMember(id: 1, command: "ship"), try SteppedMember(id: 2, command: "ship"))
-        for end: UInt64 in [10, 20, 30, 40, 50] {
-            try first.write(upTo: end)
-            second.hear(first)
-            try second.write(upTo: end)
-        }
-        #expect(second.delivered.map(\.end) == [10, 30])
-        #expect(try second.archived().gaps.count == 1)
-        for file in second.delivered {
-            try FileOperations.copy(second.archive + "/" + file.name, to: first.archive + "/" + file.name)
-        }
-        #expect(try first.archived().restorable.map { $0.start.index...$0.end.index } == [0...50])
+    @Test func everyMemberRunsTheSameCommandForEveryFile() throws {
+        let (first, second) = try makePair("ship")
+        try first.write(upTo: 50)
+        second.hear(first)
+        try second.write(upTo: 40)
+        #expect(first.segmentEnds == [10, 50] && second.segmentEnds == [10, 25, 40])
     }
 
     @Test func standbyKeepsItsBaseSnapshotsToItself() throws {
@@ -195,9 +235,26 @@ struct SharedArchiveTests {
         #expect(second.delivered.map(\.end) == [10])
     }
 
-    @Test func memberWithAnotherCommandArchivesEverything() throws {
-        let (first, second) = try makePair("ship", other: "ship elsewhere")
-        #expect(first.segmentEnds == [10] && second.segmentEnds == [10, 25])
+    @Test func returningMemberBringsBackNothingThatWasPruned() throws {
+        let away = try SteppedMember(id: 2)
+        try away.write(upTo: 10)
+        let other = try SteppedMember(recordingFrom: 30, id: 1, sharing: away.archive)
+        try other.write(upTo: 45)
+        let directory = try #require(Archive(away.archive)?.directories.first)
+        for file in away.delivered { try FileOperations.remove(directory + "/" + file.name) }
+        for end: UInt64 in [20, 40, 60] { try away.write(upTo: end) }
+        #expect(try away.archived().windows.map { $0.start.index...$0.end.index } == [30...60])
+    }
+
+    @Test func archiveThatBeginsAfterAForgetAtTheSamePathGetsNoForgottenFile() throws {
+        let other = try SteppedMember(recordingFrom: 30, id: 1)
+        try other.write(upTo: 45)
+        let away = try SteppedMember(id: 2, sharing: other.archive)
+        try away.member.flush(upTo: 30)
+        var isDone = false
+        away.archiver.forget(away.applyForgetting()) { isDone = $0 == nil }
+        away.run(seconds: 5)
+        #expect(isDone && away.segmentEnds == [])
     }
 
     @Test func receiptForFileThatIsNotInTheDirectoryDoesNotCount() throws {
@@ -230,7 +287,11 @@ struct SharedArchiveTests {
     @Test(arguments: [true, false])
     func stoppingOrForgettingStandbyDoesNotWait(isStopping: Bool) throws {
         let (first, second) = try makePair()
-        if isStopping { second.archiver.beginShutdown() } else { second.archiver.forget(upTo: 20) { _ in } }
+        if isStopping {
+            second.archiver.beginShutdown()
+        } else {
+            second.archiver.forget(Forgetting(entry: 21, upTo: 20)) { _ in }
+        }
         second.hear(first)
         #expect(second.segmentEnds == [10, 25] && first.segmentEnds == [10])
     }

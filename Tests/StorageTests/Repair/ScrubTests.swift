@@ -3,6 +3,7 @@ import RaftLog
 import Repair
 import SQLite
 import StateStore
+import StateTransfer
 import StorageFiles
 import TestSupport
 import Testing
@@ -37,7 +38,9 @@ struct ScrubTests {
             bytes[page * 4096 + 2000] ^= 1
             let copy = temporary.file("copy-\(page).db")
             try Files.write(bytes, to: copy)
-            let error = #expect(throws: StorageError.self, "page \(page + 1)") { try StateCheck.run(copy) }
+            let error = #expect(throws: StorageError.self, "page \(page + 1)") {
+                try StateCheck.run(copy, tolerating: Leftovers())
+            }
             #expect(error?.description.contains("the checksum of page \(page + 1) is wrong") == true)
         }
     }
@@ -54,7 +57,7 @@ struct ScrubTests {
         let trunk = (Int(bytes[35]) - 1) * 4096..<Int(bytes[35]) * 4096
         bytes[trunk] = earlier[trunk]
         try Files.write(bytes, to: path)
-        #expect(throws: StorageError.self) { try StateCheck.run(path) }
+        #expect(throws: StorageError.self) { try StateCheck.run(path, tolerating: Leftovers()) }
     }
 
     @Test func pagesThatALostWriteOfTheHeaderTookOffTheFreelistAreFound() throws {
@@ -69,6 +72,31 @@ struct ScrubTests {
         try Files.write(bytes, to: path)
         let error = #expect(throws: StorageError.self) { try StateCheck.run(path) }
         #expect(error?.isCorruption == true)
+        let leftovers = Leftovers()
+        try StateCheck.run(path, tolerating: leftovers)
+        #expect(leftovers.pages != nil)
+    }
+
+    @Test(arguments: [
+        ("INSERT INTO change_values VALUES (0, 'x')", true), ("INSERT INTO event_only_values VALUES (0)", true),
+        ("UPDATE state SET purged_change = 2", true), ("UPDATE state SET purged_change = 4", false),
+        ("INSERT INTO change_values VALUES (1, 'the next write would get this')", false),
+        ("UPDATE state SET purged_change = 2; UPDATE revisions SET previous = 0 WHERE change = 4", false),
+    ])
+    func onlyRowsThatCannotChangeAnAnswerAreLeftovers(change: String, isHarmless: Bool) throws {
+        let temporary = try TemporaryDirectory()
+        let store = try MVCCFixture(temporary.file("tree.db"))
+        for key: UInt8 in [1, 1, 2, 1] { try store.apply(.operation(.put(PutRequest(key: [key], value: [1])))) }
+        try store.apply(.compact(revision: 4))
+        try store.fixture.flush()
+        try store.fixture.close()
+        _ = try edit(store.path, change)
+        let leftovers = Leftovers()
+        let state = try? StateCheck.run(store.path, tolerating: leftovers)
+        #expect((state != nil) == isHarmless)
+        guard isHarmless else { return }
+        try StateCopy.removeLeftovers(from: store.path)
+        #expect(try StateCheck.run(store.path) == state && !leftovers.isEmpty)
     }
 
     /// A wrong count would make a sound member heal. The sizes lie around the second page of the pointer map, number 820.
@@ -133,7 +161,7 @@ struct ScrubTests {
         try connection.execute(change)
         #expect(connection.changes > 0)
         connection.close()
-        let error = #expect(throws: StorageError.self) { try StateCheck.run(store.path) }
+        let error = #expect(throws: StorageError.self) { try StateCheck.run(store.path, tolerating: Leftovers()) }
         #expect(error?.isCorruption == true)
     }
 

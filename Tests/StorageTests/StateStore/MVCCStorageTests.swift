@@ -281,6 +281,14 @@ struct MVCCStorageTests {
         #expect(try countPauses { try FileOperations.copy(path, to: path + ".copy") } == 5)
     }
 
+    @Test func pacedThreadThatIsBehindDoesNotSyncEachSlice() throws {
+        let store = try MVCCFixture(path)
+        try store.apply(.operation(.put(PutRequest(key: [1], value: Array(repeating: 1, count: 4 << 20)))))
+        var syncs = 0
+        _ = try FileOperations.paced(by: { syncs += 1 }, isBehind: { true }, { try store.fixture.flush() })
+        #expect(syncs == 0)
+    }
+
     @Test("The SQL views show keys, history and leases")
     func sqlViewsShowKeysHistoryAndLeases() throws {
         let store = try MVCCFixture(path)

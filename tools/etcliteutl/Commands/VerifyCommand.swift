@@ -60,7 +60,10 @@ struct VerifyCommand: ParsableCommand {
                 ]
             }
             let files = "\(count(found.segments, "segment")), \(count(found.bases, "base snapshot"))"
-            Output.print(table: [("timeline", found.timeline?.description ?? found.path), ("readable files", files)] + replays)
+            let rows = [
+                ("timeline", found.timeline?.description ?? found.path), ("readable files", files), found.end?.archiveEndRow,
+            ]
+            Output.print(table: rows.compactMap { $0 } + replays)
         }
         for notice in result.notices { Output.print("note: \(notice)") }
         for problem in result.problems { Output.print("problem: \(problem)") }
@@ -83,6 +86,8 @@ private struct VerifyJSON: Encodable {
         let path: String
         let timeline: String?
         let segments, bases: Int
+        let archiveEnd: RestorePointJSON?
+        let archiveEndAgeSeconds: Int64?
         let gaps: [Gap]
         let replays: [ReplayResultJSON]
     }
@@ -104,6 +109,7 @@ private struct VerifyJSON: Encodable {
         timelines = result.timelines.map { found in
             Timeline(
                 path: found.path, timeline: found.timeline?.description, segments: found.segments, bases: found.bases,
+                archiveEnd: found.end.map(RestorePointJSON.init), archiveEndAgeSeconds: found.end?.ageSeconds,
                 gaps: found.gaps.map { Gap(after: RestorePointJSON($0.start), upTo: RestorePointJSON($0.end)) },
                 replays: found.replays.map(ReplayResultJSON.init))
         }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import Glibc
 import HistoryStore
 import Recovery
 import StorageFiles
@@ -29,8 +30,8 @@ struct RemoteOptions: ParsableArguments {
             let scratch = try ScratchDirectory(prefix: scratchPrefix)
             defer { withExtendedLifetime(scratch) {} }
             let path = scratch.path + "/names"
-            try ArchiveCommand("exec > %p; " + listCommand.replacing("%", with: "%%"), isInteractive: true)
-                .run(path: path, name: "", CancellationToken())
+            let command = ArchiveCommand("exec > %p; " + listCommand.replacing("%", with: "%%"), isInteractive: true)
+            try Self.run(command, path: path, name: "", pauses: Self.pauses)
             listing = try Data(contentsOf: URL(filePath: path))
         } catch { throw RecoveryError.inaccessible("cannot list the archive: \(error); check --list-command") }
         let names = [UInt8](listing).split { $0 < 0x20 }.map { String(decoding: $0, as: UTF8.self) }
@@ -40,8 +41,27 @@ struct RemoteOptions: ParsableArguments {
                 "--list-command printed \(name), of a timeline's directory; name that directory in both commands")
         }
         let command = ArchiveCommand(restoreCommand, isInteractive: true)
+        var isFailing = false
         return ArchiveSource.Remote(names: names) { (name, path) throws(StorageError) in
-            try command.run(path: path, name: name, CancellationToken())
+            // A command that is broken fails for several files before it is given up.
+            let pauses = exchange(&isFailing, with: true) ? [0] : Self.pauses
+            try Self.run(command, path: path, name: name, pauses: pauses)
+            isFailing = false
         }
+    }
+
+    /// The seconds before each further attempt. An object store fails some requests even when it works.
+    private static let pauses = [0.1, 1, 3]
+
+    private static func run(_ command: ArchiveCommand, path: String, name: String, pauses: [Double]) throws(StorageError) {
+        for pause in pauses {
+            // A pipeline hides the failure of its first command.
+            if (try? command.run(path: path, name: name, CancellationToken())) != nil, FileOperations.size(path) ?? 0 > 0 {
+                return
+            }
+            try FileOperations.remove(path)
+            usleep(UInt32(pause * 1e6))
+        }
+        try command.run(path: path, name: name, CancellationToken())
     }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import FoundationEssentials
+import GoCompat
 import History
 import HistoryStore
 import Presentation
@@ -10,7 +11,7 @@ struct TargetOptions: ParsableArguments {
     @Option(help: ArgumentHelp("The moment whose state to build: \(Moment.syntax).", valueName: "when"))
     var to: String?
 
-    @Flag(help: "Read @N in --to as a v2 index instead of a v3 revision.")
+    @ArgumentParser.Flag(help: "Read @N in --to as a v2 index instead of a v3 revision.")
     var v2 = false
 
     var space: KeySpace { v2 ? .v2 : .v3 }
@@ -47,6 +48,17 @@ extension HistoryReplay.Report {
         }
         if compared.isEmpty { compared.append("not compared: no recorded state or readable state database lies on the way") }
         return (compared + ["the keys add up to the final state hash"]).joined(separator: "; ")
+    }
+}
+
+extension HistoryPosition {
+    /// By this host's clock; nil if no entry had a time.
+    var ageSeconds: Int64? { time == 0 ? nil : Int64(Date().timeIntervalSince1970 - Double(time) / 1e9) }
+
+    /// The row for the last entry of an archive. Only its age shows that the archive is no longer fed.
+    var archiveEndRow: (String, String) {
+        let age = ageSeconds.map { GoFormat.duration(.seconds(abs($0))) + ($0 < 0 ? " in the future" : " ago") }
+        return ("archive ends", "\(age ?? "at an unknown time"), at \(label)")
     }
 }
 

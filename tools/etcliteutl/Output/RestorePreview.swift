@@ -21,7 +21,7 @@ struct RestorePreview {
             : "\(discardedEntries) later \(discardedEntries == 1 ? "entry" : "entries"), up to \(newest.label), revision "
                 + "\(newest.revision) and v2 index \(newest.keysIndex)"
         return [
-            ("timeline", "\(plan.timeline)"), ("clients will see", "the keys as of \(target.label)"),
+            ("timeline", "\(plan.timeline)"), newest.archiveEndRow, ("clients will see", "the keys as of \(target.label)"),
             ("revision", bumped(target.revision, revision)), ("v2 index", bumped(target.keysIndex, keysIndex)),
             ("discarded", discarded), ("v3 watchers", v3Watchers), ("v2 watchers", v2Watchers),
             ("leases", "those of that moment return, and expire unless renewed; those granted later are gone"),
@@ -52,6 +52,7 @@ struct RestorePreview {
     struct JSON: Encodable {
         let timeline: String
         let restoredTo, archiveEnd: RestorePointJSON
+        let archiveEndAgeSeconds: Int64?
         let bump, revision, keysIndex, discardedEntries: UInt64
         let dryRun, markCompacted: Bool
     }
@@ -59,6 +60,7 @@ struct RestorePreview {
     func json(isDryRun: Bool) -> JSON {
         JSON(
             timeline: "\(plan.timeline)", restoredTo: RestorePointJSON(plan.target), archiveEnd: RestorePointJSON(plan.newest),
+            archiveEndAgeSeconds: plan.newest.ageSeconds,
             bump: plan.bump, revision: revision, keysIndex: keysIndex, discardedEntries: discardedEntries, dryRun: isDryRun,
             markCompacted: marksCompacted)
     }

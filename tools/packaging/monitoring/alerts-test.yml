@@ -111,6 +111,14 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'etclite_scrub_leftovers{job="bad"}', values: 1x60}
+      - {series: 'etclite_scrub_leftovers{job="good"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteUnusedData",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'etclite_corrupt_files_kept{job="bad"}', values: 1x60}
       - {series: 'etclite_scrub_log_corrupt{job="bad"}', values: 0x60}
       - {series: 'etclite_corrupt_files_kept{job="good"}', values: 0x60}
@@ -148,6 +156,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'etclite_archive_lag_seconds{job="bad"}', values: 500x60}
+      - {series: 'etclite_archive_lag_seconds{job="bad",instance="cut off"}', values: 0x60}
       - {series: 'etclite_archive_lag_seconds{job="good"}', values: 30x60}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="EtcliteArchiveBehind",alertstate="firing"})

@@ -88,6 +88,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The member has found corrupt files. Check its disk, then remove member/damaged.
+      - alert: EtcliteUnusedData
+        expr: etclite_scrub_leftovers > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member's keys are sound, but its file has data that nothing refers to. Rebuild it with etcliteutl compact.
       - alert: EtcliteWALPinned
         expr: max by (job, instance) (etclite_wal_pinned_bytes) > 256 * 1024 * 1024
         for: 15m
@@ -109,11 +115,11 @@ groups:
   - name: etclite-recovery
     rules:
       - alert: EtcliteArchiveBehind
-        expr: min by (job, destination) (etclite_archive_lag_seconds) > 180
+        expr: etclite_archive_lag_seconds > 180
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No member has archived the writes of the last three intervals. The log says why.
+          summary: The archive lacks a write that the member applied over three intervals ago. Check its log and its disk.
       - alert: EtcliteArchiveFailing
         expr: increase(etclite_archive_failures_total[5m]) > 0
         for: 2m

@@ -23,6 +23,9 @@ struct ForgetCommand {
             Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API, and read @N as a v2 index"),
         ], action: .v3(run))
 
+    /// The time that a member gets for a response follows `--wait`, within these bounds.
+    private static let responseTimes = Duration.seconds(2)...Duration.seconds(10)
+
     private let client: InspectClient
     private let console: Console
     private let origin: Inspect.Origin
@@ -35,7 +38,9 @@ struct ForgetCommand {
             throw CommandError(
                 v3: "forget applies to all keys, and needs --before, such as --before now", status: CommandError.badUsage)
         }
-        let client = try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
+        let limit = Duration.nanoseconds(invocation.flags.duration("wait"))
+        var client = try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
+        client.memberTimeout = min(max(limit, responseTimes.lowerBound), responseTimes.upperBound, client.queryTimeout)
         let (first, endpoint): (Inspect.ForgetReport, _) = try await client.callAny(Inspect.forgetPath, Inspect.Request())
         let history = try await HistoryClient(client, space: invocation.keySpace, console: invocation.console)
         guard !history.isInFuture(moment) else {
@@ -57,7 +62,7 @@ struct ForgetCommand {
         do throws(Inspect.Failure) { accepted = try await client.call(Inspect.forgetPath, request, at: endpoint) } catch {
             throw CommandError(v3: error.message)
         }
-        try await command.wait(for: accepted.status.applied, atMost: .nanoseconds(invocation.flags.duration("wait")))
+        try await command.wait(for: accepted.status.applied, atMost: limit, earlierProblems: problems)
     }
 
     private static func position(at moment: Moment, in history: HistoryClient) async throws -> HistoryPosition {
@@ -73,9 +78,9 @@ struct ForgetCommand {
     }
 
     /// Returns the statuses by member ID and, if one is missing, the errors.
-    private func askMembers() async -> (statuses: [UInt64: ForgetStatus], problems: [String]) {
+    private func askMembers(timeout: Duration? = nil) async -> (statuses: [UInt64: ForgetStatus], problems: [String]) {
         let results: [Result<Inspect.ForgetReport, _>] = await client.callAll(
-            Inspect.forgetPath, Inspect.Request(), at: endpoints)
+            Inspect.forgetPath, Inspect.Request(), at: endpoints, timeout: timeout)
         var (statuses, problems) = ([UInt64: ForgetStatus](), [String]())
         for (endpoint, result) in zip(endpoints, results) {
             switch result {
@@ -117,11 +122,16 @@ struct ForgetCommand {
     }
 
     /// Waits for the members that respond, and prints each change in their progress.
-    private func wait(for entry: UInt64, atMost limit: Duration) async throws {
+    private func wait(for entry: UInt64, atMost limit: Duration, earlierProblems: [String]) async throws {
         let deadline = ContinuousClock.now + limit
         console.line("The cluster has accepted the command:")
         var printed: [UInt64: String] = [:]
-        var (latest, problems) = await askMembers()
+        // A member that erases may be slow to respond. It gets all the remaining time, unless one is known to be silent.
+        func timeout(after problems: [String]) -> Duration {
+            let remaining = max(ContinuousClock.now.duration(to: deadline), Self.responseTimes.lowerBound)
+            return min(remaining, client.queryTimeout, problems.isEmpty ? remaining : Self.responseTimes.upperBound)
+        }
+        var (latest, problems) = await askMembers(timeout: timeout(after: earlierProblems))
         while true {
             for member in members {
                 let text = latest[member].map { $0.finished >= entry ? "done" : $0.activity } ?? "no response"
@@ -129,7 +139,7 @@ struct ForgetCommand {
             }
             guard latest.values.contains(where: { $0.finished < entry }), ContinuousClock.now < deadline else { break }
             try await Task.sleep(for: .milliseconds(500))
-            (latest, problems) = await askMembers()
+            (latest, problems) = await askMembers(timeout: timeout(after: problems))
         }
         printProblems(problems)
         guard members.allSatisfy({ latest[$0]?.finished ?? 0 >= entry }) else {

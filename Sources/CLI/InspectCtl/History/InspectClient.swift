@@ -12,6 +12,8 @@ struct InspectClient: Sendable {
     let isSerializable: Bool
     /// The limit for one page of a query, which may take much longer than an ordinary call.
     let queryTimeout: Duration
+    /// A shorter limit for a member without which the command can go on.
+    var memberTimeout: Duration?
 
     private static let maxBodyBytes = 256 << 20
     private static let retryDelay = Duration.milliseconds(200)
@@ -96,7 +98,9 @@ struct InspectClient: Sendable {
     {
         var problems: [String] = []
         for endpoint in v3.endpoints {
-            do throws(Inspect.Failure) { return (try await call(path, request, at: endpoint), endpoint) } catch {
+            let timeout = endpoint == v3.endpoints.last ? nil : memberTimeout
+            do throws(Inspect.Failure) { return (try await call(path, request, at: endpoint, timeout: timeout), endpoint) } catch
+            {
                 guard error.reason != .denied, error.reason != .invalid else { throw CommandError(v3: error.message) }
                 problems.append(error.message)
             }
@@ -111,7 +115,7 @@ struct InspectClient: Sendable {
         let tasks = endpoints.map { endpoint in
             Task { () -> Result<Response, Inspect.Failure> in
                 do throws(Inspect.Failure) {
-                    return .success(try await call(path, request, at: endpoint, timeout: timeout))
+                    return .success(try await call(path, request, at: endpoint, timeout: timeout ?? memberTimeout))
                 } catch { return .failure(error) }
             }
         }

@@ -40,6 +40,7 @@ final class Startup: ReplicaComponent {
         guard !hasCaughtUp else { return }
         (hasCaughtUp, barrier) = (true, nil)
         disk.mayBeBehindItself = false
+        files.archive(upTo: raft.applied.index)
         publishSelf()
         publishIfReady()
     }

@@ -24,6 +24,8 @@ package protocol ReplicaFiles: AnyObject {
     func remove(_ path: String)
     /// Recomputes the state hash from the state database, and calls `onSound` if it matches. Otherwise the member restarts to heal.
     func checkState(onSound: @escaping () -> Void)
+    /// Reports the applied index, regularly from when this member has caught up. It leaves the archive alone before the first call.
+    func archive(upTo index: Index)
     /// Stops or resumes making base snapshots and feeding the archive.
     func suspendArchiving(_ isSuspended: Bool)
     /// The files that this member has archived, for its peers.

@@ -145,6 +145,7 @@ package final class Replica: ReplicaComponent {
         reads.failTimedOut(at: now)
         snapshots.reportDueFailures(at: now)
         startup.republishIfDue(at: now)
+        if startup.hasCaughtUp { files.archive(upTo: raft.applied.index) }
         quarantine.requestDigests()
         startup.publishIfReady()
         expiry.expire()

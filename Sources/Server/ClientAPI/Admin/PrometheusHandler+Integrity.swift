@@ -18,5 +18,8 @@ extension PrometheusHandler {
         page.writeMetric(
             "etclite_scrub_log_corrupt", .gauge, scrub.isLogCorrupt ? 1 : 0,
             help: "Whether the last pass of the scrub has found a corrupt log entry (1) or not (0).")
+        page.writeMetric(
+            "etclite_scrub_leftovers", .gauge, scrub.leftovers == nil ? 0 : 1,
+            help: "Whether the last pass of the scrub has found pages or rows that nothing refers to (1) or not (0).")
     }
 }

@@ -102,11 +102,13 @@ package final class Inspection {
         guard let forgetter = worker.forgetter else { return status }
         let directory = DataDirectory(path: forgetter.directory)
         (status.finished, status.activity) = forgetter.status
-        do throws(StorageError) { status.setAside = try directory.setAsidePaths() } catch { throw .unreadable(error.description) }
+        do throws(StorageError) {
+            status.setAside = try directory.setAsidePaths()
+            status.copies = try directory.foreignFiles()
+        } catch { throw .unreadable(error.description) }
         if let path = forgetter.settings.archiveDirectory { status.copies.append("the archive \(path)") }
         // The command itself may contain a password.
         if forgetter.settings.archiveCommand != nil { status.copies.append("the files that --archive-command has stored") }
-        if !FileOperations.isAbsent(directory.etcdOriginal) { status.copies.append("etcd's files in \(directory.etcdOriginal)") }
         return status
     }
 

@@ -119,6 +119,7 @@ final class DirectoryFiles: ReplicaFiles {
 
     var archiveReports: [ArchiveReport] { archiveWorker?.mailbox.outgoing ?? [] }
     func passToArchiver(_ report: StateReport, from member: MemberID) { archiveWorker?.mailbox.receive(report, from: member) }
+    func archive(upTo index: Index) { archiveWorker?.archive(upTo: index.value) }
     func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
     /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so that is

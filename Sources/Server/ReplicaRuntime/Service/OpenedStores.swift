@@ -85,7 +85,7 @@ struct OpenedStores: @unchecked Sendable {
                 logEvent: logEvent) : nil
         (stateMachine.isRecording, stateWriter.history) = (history.isRecording, archiveWorker?.writer)
         try log.migrate(to: stateWriter.state.format)
-        if configuration.checksStateAtStart { try StateCheck.run(directory.stateDatabase) }
+        if configuration.checksStateAtStart { try StateCheck.run(in: directory) }
         if isForcing {
             let uncommitted = UncommittedTail(committed: log.committed, last: log.tail.position.index)
             let isForced = try log.removeOtherMembers(

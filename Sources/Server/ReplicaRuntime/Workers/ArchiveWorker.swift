@@ -16,7 +16,7 @@ package final class ArchiveWorker: @unchecked Sendable {
     private enum Item: Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
         case makeRoom(Int, done: Inbox<Void>)
-        case forget(upTo: UInt64, done: @Sendable (StorageError?) -> Void)
+        case forget(Forgetting, done: @Sendable (StorageError?) -> Void)
         case stop
     }
 
@@ -44,6 +44,7 @@ package final class ArchiveWorker: @unchecked Sendable {
     private let volume: String
     private let shared = Shared()
     private let published = Mutex(ArchiverStatus())
+    private let appliedTimes = Mutex(AppliedTimes())
     private let stopped = Inbox<Void>()
 
     /// The time that a shutdown waits for the archive.
@@ -140,22 +141,40 @@ package final class ArchiveWorker: @unchecked Sendable {
         let requests = items.compactMap {
             if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
         }
-        for case .forget(let index, let done) in items { archiver.forget(upTo: index, done: done) }
+        for case .forget(let command, let done) in items { archiver.forget(command, done: done) }
         ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
         archiver.step(at: time, neededBytes: requests.map(\.bytes).max() ?? 0)
         published.withLock { $0 = archiver.status }
+        let archived = archiver.status.destinations.map { max($0.index, $0.baseIndex) }.min() ?? .max
+        appliedTimes.withLock { $0.discard(upTo: archived) }
         for request in requests { request.done.wake() }
     }
 
     // MARK: For any thread
 
-    package var status: ArchiverStatus { published.withLock { $0 } }
+    /// The lag is measured here, so that it also grows while the flush thread or the history thread hangs.
+    package var status: ArchiverStatus {
+        var status = published.withLock { $0 }
+        for (offset, destination) in status.destinations.enumerated() {
+            let wait = appliedTimes.withLock {
+                $0.wait(after: max(destination.index, destination.baseIndex), at: WallClock.monotonic)
+            }
+            status.destinations[offset].lag = max(destination.lag, wait)
+        }
+        return status
+    }
+
+    /// See `ReplicaFiles.archive`.
+    package func archive(upTo index: UInt64) {
+        mailbox.recordCaughtUp(at: index)
+        appliedTimes.withLock { $0.record(index, at: WallClock.monotonic) }
+    }
 
     /// See `Archiver.forget`.
-    func forget(upTo index: UInt64, done: @escaping @Sendable (StorageError?) -> Void) {
-        shared.inbox.submit(.forget(upTo: index, done: done))
+    func forget(_ command: Forgetting, done: @escaping @Sendable (StorageError?) -> Void) {
+        shared.inbox.submit(.forget(command, done: done))
     }
 
     var mailbox: ArchiveMailbox { archiver.mailbox }

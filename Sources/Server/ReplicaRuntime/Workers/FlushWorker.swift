@@ -195,7 +195,9 @@ final class FlushWorker: @unchecked Sendable {
                 }
                 if isStopping { vacuumWaiters.completeAll() } else { completeDueVacuumWaiters() }
                 if retriesCheckpoint, !isStopping { try checkpoint(force: true) }
-                if !isStopping { try eraser.step(store, isCompacting: isCompacting, isVacuuming: isVacuuming) }
+                if !isStopping {
+                    try eraser.step(store, pins: revisionPins, isCompacting: isCompacting, isVacuuming: isVacuuming)
+                }
             }
             eraser.failClients(.stopped)
             try closeStore()
@@ -306,8 +308,8 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Deletes one slice of compacted rows between flushes, so that a flush never waits for long.
     private func compact() throws(StorageError) {
-        // The vacuum waits for transfers, and the freelist must stay short.
-        if store.isFrozen, try store.isCompactionAheadOfVacuum() {
+        // The vacuum waits for transfers, and the freelist must stay short. But no download may hold up an erasure.
+        if store.isFrozen, !eraser.awaitsCompaction(of: store), try store.isCompactionAheadOfVacuum() {
             (isCompacting, isHistoryPinned) = (false, true)
             return
         }

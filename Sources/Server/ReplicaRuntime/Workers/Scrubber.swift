@@ -17,6 +17,8 @@ package final class Scrubber: Sendable {
         package var lastPassTime: UInt64 = 0
         /// Whether the last pass has found a corrupt log entry.
         package var isLogCorrupt = false
+        /// `Leftovers.text` of the last check.
+        package var leftovers: String?
     }
 
     private struct Request: Sendable {
@@ -25,7 +27,7 @@ package final class Scrubber: Sendable {
 
     private let directory: String
     private let interval: Int64
-    private let onLogCorruption: @Sendable (StorageError) -> Void
+    private let report: @Sendable (String) -> Void
     private let counters = Mutex(Metrics())
     private let inbox = Inbox<Request>()
     private let isStopping = Atomic(false)
@@ -43,10 +45,9 @@ package final class Scrubber: Sendable {
 
     /// - Parameters:
     ///   - interval: The minimum pause between passes, in nanoseconds; 0 leaves only the requested checks.
-    ///   - onLogCorruption: Called once for as long as the corruption lasts. It does not stop the member, which may never need
-    ///     the entry.
-    package init(_ directory: DataDirectory, interval: Int64, onLogCorruption: @escaping @Sendable (StorageError) -> Void) {
-        (self.directory, self.interval, self.onLogCorruption) = (directory.path, min(interval, .max / 4), onLogCorruption)
+    ///   - report: Gets each finding that does not stop the member, once for as long as it lasts.
+    package init(_ directory: DataDirectory, interval: Int64, report: @escaping @Sendable (String) -> Void) {
+        (self.directory, self.interval, self.report) = (directory.path, min(interval, .max / 4), report)
     }
 
     package var metrics: Metrics { counters.withLock { $0 } }
@@ -109,24 +110,28 @@ package final class Scrubber: Sendable {
         guard let fileBytes = FileOperations.size(path) else { return false }
         let bytes = max(fileBytes, flushWorker.bytes.total)
         let isLarge = bytes > Self.maxUnfrozenBytes
+        let leftovers = Leftovers()
         do throws(StorageError) {
             if isLarge, let frozen = StateFreezer(flushWorker: flushWorker, archiveWorker: nil).freeze(cancellation) {
                 if !isRequested { Self.pace(cancellation, yieldingTo: flushWorker.vacuumWaiters) }
-                try StateCheck.run(frozen, cancellation)
+                try StateCheck.run(frozen, cancellation, tolerating: leftovers)
             } else {
                 // A long transaction makes the WAL grow, which only a suspicion justifies.
                 guard !isLarge || isRequested else { return false }
                 try fileLock.withLock { () throws(StorageError) in
                     // Opening a database whose WAL was removed would create another.
                     try flushWorker.files.require()
-                    try StateCheck.run(path) { cancellation.isCancelled }
+                    try StateCheck.run(path, tolerating: leftovers) { cancellation.isCancelled }
                 }
             }
         } catch {
             guard error.isCorruption, !cancellation.isCancelled, flushWorker.files.isIntact else { return false }
             throw error
         }
-        counters.withLock { $0.bytes += UInt64(bytes) }
+        leftovers.record(for: path)
+        let text = leftovers.text
+        if let text, metrics.leftovers == nil { report(text) }
+        counters.withLock { ($0.bytes, $0.leftovers) = ($0.bytes + UInt64(bytes), text) }
         return true
     }
 
@@ -160,7 +165,9 @@ package final class Scrubber: Sendable {
                 }
             } catch {
                 guard error.isCorruption else { return false }
-                if !metrics.isLogCorrupt { onLogCorruption(error) }
+                if !metrics.isLogCorrupt {
+                    report("\(error); this member stops only if it has yet to apply that entry. Check its disk")
+                }
                 counters.withLock { $0.isLogCorrupt = true }
                 return true
             }

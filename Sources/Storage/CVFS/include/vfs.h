@@ -22,10 +22,12 @@ const char *etclite_vfs_self_test(void);
 /* --- Pacing (vfs.c). --- */
 
 /* A slice of background writing is this many requests to the disk. A request is a run of adjacent bytes, up to the given size. */
-enum { ETCLITE_SLICE_REQUESTS = 24, ETCLITE_REQUEST_BYTES = 32 * 1024 };
+enum { ETCLITE_SLICE_REQUESTS = 24, ETCLITE_REQUEST_BYTES = 32 * 1024, ETCLITE_SLICES_WHEN_BEHIND = 32 };
 
 struct etclite_pacer {
     void (*pause)(void *context);
+    /* While this returns true, a slice is ETCLITE_SLICES_WHEN_BEHIND times as large. */
+    int (*is_behind)(void *context);
     void *context;
 };
 

@@ -28,23 +28,50 @@ package struct ArchivePruning: Sendable {
             if let error = outline.unreadable.first?.error { throw error }
             return
         }
-        var age = Age(end: end.time)
-        for file in timeline.files.reversed() where file.isBase {
-            guard let position = try timeline.position(at: file.start), position.time > 0 else { continue }
-            age.goBack(to: position.time)
-            guard age.nanoseconds >= retention, Int128(min(now, end.time)) - Int128(position.time) >= retention else { continue }
-            // An old copy of a data directory archives low indexes again, and after pruning no overlap shows that.
-            if let newer = outline.windows.first(where: { $0.end.index < file.start && $0.end.time > position.time }) {
-                throw .rejected(
-                    "nothing was removed from \(timeline.path), because index \(newer.end.index) is newer than the base snapshot at "
-                        + "index \(file.start), as after a clock was set back or an old data directory was put back. "
-                        + "Move the files that you do not need out of the archive")
-            }
-            files = timeline.listed.filter { $0.start < file.start && $0.end <= file.start }
-                .sorted { ($0.isBase ? 0 : 1, $0.end) < ($1.isBase ? 0 : 1, $1.end) }
-            if !files.isEmpty { (kept, basePath) = (position, try Self.restoreBase(at: file.start, of: timeline, progress)) }
-            return
+        let limit = Int128(min(now, end.time)) - Int128(retention)
+        var (age, expired) = (Age(end: end.time), [HistoryPosition]())
+        for base in try Self.basesInOrder(of: timeline, upTo: end.time).reversed() {
+            age.goBack(to: base.time)
+            if age.nanoseconds >= retention, base.time <= limit { expired.append(base) }
         }
+        guard let newest = expired.first else { return }
+        // The time of a base says nothing about the files before it if a clock was wrong, or an old data directory was put back.
+        let young = try Self.firstFile(before: newest, of: timeline, laterThan: limit)
+        if let base = expired.first(where: { young?.file.precedes($0) != true }) {
+            files = timeline.listed.filter { $0.precedes(base) }.sorted {
+                ($0.isBase ? 0 : 1, $0.end) < ($1.isBase ? 0 : 1, $1.end)
+            }
+            if !files.isEmpty { (kept, basePath) = (base, try Self.restoreBase(at: base.index, of: timeline, progress)) }
+        }
+        // Such a file may not expire for years, so the operator has to know.
+        if files.isEmpty, let young, young.time > end.time {
+            throw .rejected(
+                "nothing was removed from \(timeline.path), because index \(young.file.end) is newer than the last entry, as after "
+                    + "a clock was set back or an old data directory was put back. If the clock is right now, and you do not need "
+                    + "\(young.file.name) and the files before it, move them out of the archive")
+        }
+    }
+
+    /// The base snapshots whose times ascend up to `end`. The others had a wrong clock, and would add time that never passed.
+    private static func basesInOrder(of timeline: ArchivedTimeline, upTo end: Int64) throws(StorageError) -> [HistoryPosition] {
+        var bases: [HistoryPosition] = []
+        for file in timeline.files where file.isBase {
+            guard let base = try timeline.position(at: file.start) else { continue }
+            if base.time >= bases.last?.time ?? 1, base.time <= end { bases.append(base) }
+        }
+        return bases
+    }
+
+    /// The first file before `base` whose own newest time is after `limit`. An unreadable file restores nothing, and does not count.
+    private static func firstFile(before base: HistoryPosition, of timeline: ArchivedTimeline, laterThan limit: Int128)
+        throws(StorageError) -> (file: HistoryFile, time: Int64)?
+    {
+        for file in timeline.listed.sorted(by: { ($0.end, $0.start) < ($1.end, $1.start) }) where file.precedes(base) {
+            let time =
+                if file.isBase { try timeline.position(at: file.start)?.time } else { try timeline.header(of: file)?.maxTime }
+            if let time, time > limit { return (file, time) }
+        }
+        return nil
     }
 
     /// The time from a base snapshot to the end of its timeline. The longest interval between two bases does not count, because it
@@ -59,7 +86,7 @@ package struct ArchivePruning: Sendable {
         var nanoseconds: Int128 { total - longest }
 
         mutating func goBack(to earlier: Int64) {
-            let interval = max(0, Int128(time) - Int128(earlier))
+            let interval = Int128(time) - Int128(earlier)
             (time, total, longest) = (earlier, total + interval, max(longest, interval))
         }
     }
@@ -100,4 +127,8 @@ package struct ArchivePruning: Sendable {
             Failpoint.hit("prune.removed")
         }
     }
+}
+
+extension HistoryFile {
+    fileprivate func precedes(_ base: HistoryPosition) -> Bool { start < base.index && end <= base.index }
 }

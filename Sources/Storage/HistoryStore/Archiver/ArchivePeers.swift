@@ -9,6 +9,14 @@ package final class ArchiveMailbox: Sendable {
 
     private let reports = Mutex<(incoming: Incoming, outgoing: [ArchiveReport])>(([], []))
 
+    private let firstApplied = Mutex<UInt64?>(nil)
+
+    /// The index with which this process had applied all that the member missed; nil until then.
+    var caughtUpIndex: UInt64? { firstApplied.withLock { $0 } }
+
+    /// Only the first call counts. Nothing is archived or pruned before it.
+    package func recordCaughtUp(at index: UInt64) { firstApplied.withLock { $0 = $0 ?? index } }
+
     package var outgoing: [ArchiveReport] { reports.withLock { $0.outgoing } }
 
     package func receive(_ report: StateReport, from member: MemberID) {
@@ -25,9 +33,9 @@ package final class ArchiveMailbox: Sendable {
     }
 }
 
-/// The files that other members have archived at the same destination, and whether one of them is about to. Does no I/O.
+/// The files that other members have archived in the same directory, and whether one of them is about to. Does no I/O.
 ///
-/// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped for receipts alone,
+/// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped only for files that exist,
 /// so members that disagree about it cause a duplicate or a delay, never a gap. See docs/architecture/history.md.
 struct ArchivePeers {
     private var peers: [(member: MemberID, report: ArchiveReport, heardAt: Int64)] = []

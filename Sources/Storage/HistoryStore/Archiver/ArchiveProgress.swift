@@ -20,6 +20,8 @@ struct ArchiveProgress: Equatable {
     private(set) var isStandby = false
     /// The newest local base snapshot that the destination does not need.
     private var skippedBase: UInt64 = 0
+    /// The first entry that this member applied while it had this destination; 0 until it has caught up.
+    var firstEntry: UInt64 = 0
 
     init() {}
 
@@ -46,9 +48,6 @@ struct ArchiveProgress: Equatable {
         guard isRestorable, let index = substitutes.first(where: \.isBase)?.end, index > base else { return }
         (baseTimeline, base, baseTime) = (timeline, index, wallTime)
     }
-
-    /// Stops counting on the files so far, so that a base snapshot follows the next segment.
-    mutating func requireNewBase() { start = end + 1 }
 
     /// Whether the base snapshots of other members are enough.
     func canSkipBases(of timeline: UInt32, wallTime: Int64, interval: Int64) -> Bool {
@@ -90,18 +89,18 @@ struct ArchiveProgress: Equatable {
         let words = String(decoding: FileOperations.readSmallFile(path) ?? [], as: UTF8.self).split(
             whereSeparator: \.isWhitespace)
         let numbers = words.compactMap { Int64($0) }
-        guard numbers.count == 10, numbers.allSatisfy({ $0 >= 0 }), numbers[9] == Self.checksum(numbers.dropLast(), key) else {
+        guard numbers.count == 11, numbers.allSatisfy({ $0 >= 0 }), numbers[10] == Self.checksum(numbers.dropLast(), key) else {
             return
         }
         (timeline, start, end, endTime) = (UInt32(clamping: numbers[0]), UInt64(numbers[1]), UInt64(numbers[2]), numbers[3])
         (baseTimeline, base, baseTime) = (UInt32(clamping: numbers[4]), UInt64(numbers[5]), numbers[6])
-        (isStandby, skippedBase) = (numbers[7] != 0, UInt64(numbers[8]))
+        (isStandby, skippedBase, firstEntry) = (numbers[7] != 0, UInt64(numbers[8]), UInt64(numbers[9]))
     }
 
     func store(at path: String, key: String) throws(StorageError) {
         let numbers: [Int64] = [
             Int64(timeline), Int64(clamping: start), Int64(clamping: end), max(0, endTime), Int64(baseTimeline),
-            Int64(clamping: base), max(0, baseTime), isStandby ? 1 : 0, Int64(clamping: skippedBase),
+            Int64(clamping: base), max(0, baseTime), isStandby ? 1 : 0, Int64(clamping: skippedBase), Int64(clamping: firstEntry),
         ]
         let text = (numbers + [Self.checksum(numbers, key)]).map(String.init).joined(separator: " ") + "\n"
         try FileOperations.replace(path, with: text)

@@ -26,7 +26,11 @@ package final class Archiver {
     private var pruner: Pruner?
     private var budget: HistoryBudget
     private var recentSpace = RecentSpace()
-    private var forgetting: (index: UInt64, done: (StorageError?) -> Void)?
+    private var forgetting: (command: Forgetting, done: (StorageError?) -> Void)?
+    /// The last `Forgetting.entry` whose files are gone.
+    private var forgottenEntry: UInt64
+    /// Whether `tree.db` has all that the member missed while it was down, and so tells what the cluster has forgotten.
+    private var hasCaughtUp = false
     private var isLoaded = false
     private var isStopping = false
     /// When the retention of the removed segments ends, in monotonic nanoseconds.
@@ -51,6 +55,7 @@ package final class Archiver {
     ) {
         (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
         transfer = directory.transfer
+        forgottenEntry = min(directory.forgottenEntry, logEnd.value)
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
         budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
         inventory = HistoryInventory(writer, cluster: writer.identity.cluster, logEnd: logEnd.value, report: host.report)
@@ -74,20 +79,25 @@ package final class Archiver {
         if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
         let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
+        if let index = mailbox.caughtUpIndex, index <= progress.state.index {
+            hasCaughtUp = true
+            let unfinished = progress.forgetting.entry > forgottenEntry ? progress.forgetting : nil
+            for shipper in shippers { shipper.update(caughtUpAt: index, forgetting: unfinished) }
+        }
         applyRetention(progress, at: now, neededBytes: neededBytes)
         let reports = mailbox.takeIncoming()
         for shipper in shippers { shipper.updatePeers(reports, index: progress.state.index, at: now) }
-        let isAvailable = inventory.isComplete && !isSuspended && !isStopping && !progress.isInterrupted
-        mailbox.publish(shippers.map { $0.report(isAvailable: isAvailable && !shippers[0].isFailing) })
+        let isAvailable = hasCaughtUp && inventory.isComplete && !isSuspended && !isStopping && !progress.isInterrupted
+        mailbox.publish(shippers.compactMap { $0.report(isAvailable: isAvailable) })
         if inventory.isComplete, !isSuspended {
-            continueForgetting(at: now)
+            continueForgetting()
             if !isStopping, forgetting == nil { startBaseIfDue(progress, at: time) }
-            for (offset, shipper) in shippers.enumerated() {
+            for (offset, shipper) in shippers.enumerated() where hasCaughtUp {
                 shipper.mayWaitForPeers = !isStopping && forgetting == nil
                 shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: time)
             }
         }
-        if !isSuspended, !isStopping, let directory = shippers.first { pruner?.step(directory.progress, at: time) }
+        if hasCaughtUp, !isSuspended, !isStopping, let directory = shippers.first { pruner?.step(directory.progress, at: time) }
         updateStatus(progress, at: time)
     }
 
@@ -105,7 +115,7 @@ package final class Archiver {
         // The archive would otherwise have a gap before the new base snapshot until the open segment is due.
         if settings.isArchiving, baseMaker.lastMadeAt != lastMadeAt { writer.endSegment() }
         for shipper in shippers {
-            for (item, error) in shipper.collect(at: time) {
+            for (item, error) in shipper.collect(stateIndex: inventory.contents.state.index, at: time) {
                 if item == baseMaker.staged {
                     baseMaker.discardStaged()
                 } else {
@@ -113,7 +123,7 @@ package final class Archiver {
                 }
             }
         }
-        if let staged = baseMaker.staged, !shippers.contains(where: { $0.progress.lacks(staged) }) { baseMaker.discardStaged() }
+        if let staged = baseMaker.staged, !shippers.contains(where: { $0.awaits(staged) }) { baseMaker.discardStaged() }
     }
 
     /// On a nearly full disk recording may stop and resume with each flush, so at most one gap a minute is logged.
@@ -155,7 +165,7 @@ package final class Archiver {
         let peerWait = shippers.contains(where: \.hasPeers) ? settings.maxPeerWait : 0
         let maxWait = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
         return { [shippers] item in
-            let waiting = shippers.filter { $0.progress.lacks(item) }
+            let waiting = shippers.filter { $0.awaits(item) }
             return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > maxWait ? .overdue : .due
         }
     }
@@ -192,7 +202,7 @@ package final class Archiver {
         // While nothing is recorded, each flush makes the last base snapshot useless.
         if progress.isInterrupted, let last = baseMaker.lastMadeAt, now - last < settings.archiveInterval { return }
         let isDueForArchive = shippers.contains {
-            !$0.isFailing
+            hasCaughtUp && !$0.isFailing && !$0.isWithholding
                 && $0.progress.needsBase(
                     contents, staged: baseMaker.staged, wallTime: time.wall, interval: settings.archiveBaseInterval)
         }
@@ -221,22 +231,28 @@ package final class Archiver {
 
     // MARK: Forgetting
 
-    /// Makes the next steps remove each segment that has an entry up to `index`, and all base snapshots, because even a later one
-    /// has the old revisions that were not yet compacted. One request at a time.
-    package func forget(upTo index: UInt64, done: @escaping (StorageError?) -> Void) { forgetting = (index, done) }
+    /// Makes the next steps remove each segment that has a forgotten entry, and all base snapshots. One request at a time.
+    package func forget(_ command: Forgetting, done: @escaping (StorageError?) -> Void) { forgetting = (command, done) }
 
-    private func continueForgetting(at now: Int64) {
-        guard let (index, done) = forgetting else { return }
+    private func continueForgetting() {
+        guard let (command, done) = forgetting else { return }
         baseMaker.cancel()
-        let segments = inventory.contents.segments.filter { $0.start < index }
-        if segments.contains(where: \.file.isOpen) { return writer.endSegment() }
-        // An archive that works gets no gap.
-        guard !baseMaker.isRunning, !segments.map(shipping(at: now)).contains(.due) else { return }
-        let items = segments + inventory.contents.bases
-        for item in items + [baseMaker.staged].compactMap({ $0 }) { for shipper in shippers { shipper.handleRemoval(of: item) } }
+        let items = (inventory.contents.segments + inventory.contents.bases).filter { $0.isErased(by: command) }
+        if items.contains(where: \.file.isOpen) { return writer.endSegment() }
+        let all = items + [baseMaker.staged].compactMap { $0 }
+        // These files may be the only record of their writes. The operator ends the wait, or else the history's size limit does.
+        let waiting = shippers.first { all.contains(where: $0.awaits) }
+        status.forgettingObstacle = waiting.map {
+            "waiting for \($0.flag) to archive the files that go"
+                + ($0.isFailing ? "; it fails, so repair it as the log says, or restart the member without that flag" : "")
+        }
+        guard !baseMaker.isRunning, waiting == nil else { return }
+        for item in all { for shipper in shippers { shipper.handleRemoval(of: item) } }
         baseMaker.discardStaged()
         forgetting = nil
-        done(inventory.remove(items))
+        let failure = inventory.remove(items)
+        if failure == nil { forgottenEntry = command.entry }
+        done(failure)
     }
 
     // MARK: Shutdown

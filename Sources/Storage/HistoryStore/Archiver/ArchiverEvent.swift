@@ -5,7 +5,7 @@ import StorageFiles
 package enum ArchiverEvent: Sendable {
     case segmentClosed(HistoryFile)
     case archivedByPeer(HistoryFile)
-    case commandLeftToPeer(first: UInt64)
+    case withheld(destination: String, upTo: UInt64)
     case interrupted(at: UInt64, StorageError)
     case resumed(at: UInt64)
     case setAside(path: String, reason: String)
@@ -35,7 +35,7 @@ package enum ArchiverEvent: Sendable {
 
     package var isWarning: Bool {
         switch self {
-        case .pruned, .segmentClosed, .archivedByPeer, .commandLeftToPeer, .resumed, .baseMade, .shippingRecovered: false
+        case .pruned, .segmentClosed, .archivedByPeer, .withheld, .resumed, .baseMade, .shippingRecovered: false
         default: true
         }
     }
@@ -44,9 +44,8 @@ package enum ArchiverEvent: Sendable {
     package var text: String? {
         switch self {
         case .segmentClosed, .archivedByPeer: nil
-        case .commandLeftToPeer(let first):
-            "another member with the same --archive-command archives from index \(first) on, and this one stands by. If the "
-                + "command writes to each host's own disk, make its text differ on each, as by appending # NAME"
+        case .withheld(let destination, let index):
+            "\(destination) is newer than the last forget, so it gets no file with an entry up to index \(index)"
         // The history's own limit counts as a full disk too, so the message does not blame the device.
         case .interrupted(let index, .diskFull(let reason)):
             "the history has a gap from index \(index) on: \(reason); writes are not affected, but cannot be reverted. "

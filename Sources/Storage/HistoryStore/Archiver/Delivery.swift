@@ -12,6 +12,10 @@ struct Delivery: Sendable {
         case archived(substitutes: [HistoryFile], tail: Tail? = nil)
         /// The directory lacks what it received earlier, as when a volume was unmounted or mounted again. Nothing was copied.
         case filesMissing(directory: String)
+        /// The directory begins after the entries that are being forgotten. Nothing was copied.
+        case beginsAfterForgetting
+        /// The directory begins later, and another member may be about to make the file redundant. Nothing was copied.
+        case postponed
     }
 
     /// The newest part of a timeline's directory. Each delivery passes it to the next, so that only the first one lists the directory.
@@ -31,9 +35,12 @@ struct Delivery: Sendable {
     let substitutes: [HistoryFile]
     /// The last entry that this member has had. A segment of its own beyond that is from another history.
     var lastIndex = UInt64.max
-    /// Runs the command despite `substitutes`. If it reaches another place than theirs, that place then has a gap, which `verify`
-    /// and `restore` report. It would otherwise look like a complete archive that ends early.
-    var exposesGap = false
+    /// The index up to which this member would fill the directory without a gap, if that begins after `item`. It is 0 once the
+    /// directory has had earlier files, because those were removed on purpose.
+    var reach = UInt64.max
+    /// `Forgetting.upTo`, if the file is about to be erased.
+    var forgottenUpTo: UInt64?
+    var mayPostpone = false
 
     private var archived: HistoryFile { item.file.compressed }
 
@@ -68,7 +75,7 @@ struct Delivery: Sendable {
             return files.contains { $0.end >= expected && ($0.isBase || $0.start < expected) && exists($0) }
         }
         var files = tail?.files ?? []
-        if tail?.timeline != timeline || !hasExpected(files) {
+        if tail?.timeline != timeline || !hasExpected(files) || !files.contains(where: { $0.start <= item.start && exists($0) }) {
             files = HistoryFile.all(named: try FileOperations.list(directory))
             guard hasExpected(files) else { return .filesMissing(directory: directory) }
             // Pruning may have left no overlapping file to compare with.
@@ -77,6 +84,7 @@ struct Delivery: Sendable {
             {
                 throw conflict(with: directory + "/" + ahead.name)
             }
+            if let outcome = try outcome(before: files, in: directory) { return outcome }
         }
         let found = substitutes.allSatisfy(exists) ? substitutes : []
         if found.isEmpty {
@@ -88,6 +96,27 @@ struct Delivery: Sendable {
         files = (files.filter { !added.contains($0) } + added).filter { $0.end >= item.end }
         let separate = peerFiles.filter { !exists($0) }.map(\.member)
         return .archived(substitutes: found, tail: Tail(timeline: timeline, files: files, separate: separate))
+    }
+
+    /// Keeps a member that was away from bringing back what was pruned or forgotten, and from adding a part that a gap separates
+    /// from the rest. Returns nil if the file is to be copied.
+    private func outcome(before files: [HistoryFile], in directory: String) throws(StorageError) -> Outcome? {
+        let files = files.filter { !$0.isOpen }.sorted { $0.start < $1.start }
+        guard let beginning = files.first?.start, item.start < beginning else { return nil }
+        // This member's own base snapshot may just have overtaken its first segment.
+        guard reach == 0 || files.contains(where: { $0.member != item.file.member }) else { return nil }
+        if let forgottenUpTo, forgottenUpTo <= beginning {
+            return .beginsAfterForgetting
+        }
+        guard reach < beginning, let base = files.first(where: \.isBase) else { return nil }
+        guard base.end <= lastIndex else {
+            if mayPostpone { return .postponed }
+            throw .rejected(
+                "\(directory) begins at index \(base.end), which this member has not reached; unless it is catching up, "
+                    + "move that directory out of the archive, or choose another --archive-dir")
+        }
+        let end = files.reduce(beginning) { $1.start <= $0 ? max($0, $1.end) : $0 }
+        return item.end <= end ? .archived(substitutes: [base]) : mayPostpone ? .postponed : nil
     }
 
     private func write(into directory: String, beside files: [HistoryFile], _ cancellation: CancellationToken)
@@ -122,8 +151,7 @@ struct Delivery: Sendable {
         "\(directory)/\(item.file.isBase ? "base" : "log")-\(item.file.member).partial"
     }
 
-    /// Runs the archive command, on the copy in the archive directory if there is one. Such a copy is never skipped, because the
-    /// command may be what moves it away.
+    /// Runs the archive command, on the copy in the archive directory if there is one.
     ///
     /// - Parameter staging: The directory for a compressed copy otherwise.
     func run(_ command: ArchiverHost.Command, staging: String, _ cancellation: CancellationToken) throws(StorageError) -> Outcome
@@ -133,7 +161,6 @@ struct Delivery: Sendable {
         if let copy = archive.map({ "\($0)/\(timeline)/\(archived.name)" }), FileOperations.exists(copy) {
             try command(copy, flatName, cancellation)
         } else {
-            guard substitutes.isEmpty || exposesGap else { return .archived(substitutes: substitutes) }
             _ = try openSource(cancellation)
             let (copy, partial) = (staging + "/" + archived.name, partialPath(in: staging))
             defer { for path in [copy, partial] { try? FileOperations.remove(path) } }
@@ -144,7 +171,7 @@ struct Delivery: Sendable {
             try command(copy, flatName, cancellation)
         }
         Failpoint.hit("archive.after-command")
-        return .archived(substitutes: exposesGap ? substitutes : [])
+        return .archived(substitutes: [])
     }
 
     /// Reads every page of a segment. Returns nil for a base snapshot, which was verified when it was made.

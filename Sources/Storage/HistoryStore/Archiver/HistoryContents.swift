@@ -26,6 +26,9 @@ package struct HistoryItem: Equatable, Sendable {
 
     var start: UInt64 { range.start.index }
     var end: UInt64 { range.end.index }
+
+    /// Even a later base snapshot has the old revisions that were not yet compacted.
+    func isErased(by forgetting: Forgetting?) -> Bool { forgetting.map { file.isBase || start < $0.upTo } ?? false }
 }
 
 /// The files of a member's history, and the rules for removing them and for making base snapshots. Does no I/O.
@@ -87,6 +90,9 @@ package struct HistoryContents: Sendable {
         guard let newest, newest.end.index >= state.index else { return RetainedWindow(start: state, end: state) }
         return newest
     }
+
+    /// The last index that the segments reach from `item` without a gap.
+    func endOfWindow(with item: HistoryItem) -> UInt64 { segments.reduce(item.end) { $1.start <= $0 ? max($0, $1.end) : $0 } }
 
     /// Whether the present state cannot be rebuilt from the files, or soon could not.
     package func needsBase(of baseBytes: Int, _ budget: HistoryBudget, retention: Int64, now: Int64) -> Bool {

@@ -5,7 +5,8 @@ import StorageFiles
 
 /// Passes closed segments and base snapshots to one destination in order, and retries until each has arrived.
 ///
-/// It skips what another member has delivered there; see `ArchivePeers`.
+/// In a directory, it skips the files of other members that it sees; see `ArchivePeers`. A command gets every file, because nothing
+/// shows where the same command leads on another host.
 final class Shipper {
     enum Destination: Equatable {
         case directory(String)
@@ -26,8 +27,10 @@ final class Shipper {
     private var peers = ArchivePeers()
     /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
     private var receipts: [ArchiveReport.Receipt] = []
-    /// The number of segments that were left to other members since this one archived its last.
-    private var skipped = 0
+    /// The `forget` whose files this member still has, if any.
+    private var forgetting: Forgetting?
+    private var hasReportedWithholding = false
+    private var isPostponed = false
     private var tail: Delivery.Tail?
     private var logEndAtStart: UInt64 = 0
     /// False while a shutdown or a `forget` waits for the archive.
@@ -55,7 +58,7 @@ final class Shipper {
         progressPath = "\(directory.history)/archive-\(status.name).progress"
     }
 
-    private var flag: String { "--archive-\(status.name)" }
+    var flag: String { "--archive-\(status.name)" }
 
     private var text: String {
         switch destination {
@@ -66,9 +69,35 @@ final class Shipper {
     private var progressKey: String { "\(identity.cluster) \(identity.member) \(text)" }
     private var destinationHash: UInt64 { UInt64(ArchiveProgress.checksum([], "\(flag) \(text)")) }
 
-    func report(isAvailable: Bool) -> ArchiveReport {
-        ArchiveReport(destination: destinationHash, isAvailable: isAvailable && !isFailing, receipts: receipts)
+    /// Nil for a command, so that it has no peers.
+    func report(isAvailable: Bool) -> ArchiveReport? {
+        guard case .directory = destination else { return nil }
+        return ArchiveReport(
+            destination: destinationHash, isAvailable: isAvailable && !isFailing && !isPostponed, receipts: receipts)
     }
+
+    /// Call in each step, once the member has caught up.
+    func update(caughtUpAt index: UInt64, forgetting: Forgetting?) {
+        self.forgetting = forgetting
+        if progress.firstEntry == 0 { startOver(after: index) }
+        if let forgetting, isWithholding, !hasReportedWithholding {
+            host.report(.withheld(destination: flag, upTo: forgetting.upTo))
+        }
+        hasReportedWithholding = isWithholding
+    }
+
+    /// Treats the destination as a new one.
+    private func startOver(after index: UInt64) {
+        (progress, receipts, tail) = (ArchiveProgress(), [], nil)
+        progress.firstEntry = index + 1
+        store()
+    }
+
+    /// An archive that is older than a `forget` must get no gap, and a newer one must get nothing that was forgotten.
+    var isWithholding: Bool { forgetting.map { $0.entry < progress.firstEntry } ?? false }
+
+    /// Whether the file has yet to be delivered.
+    func awaits(_ item: HistoryItem) -> Bool { progress.lacks(item) && !(isWithholding && item.isErased(by: forgetting)) }
 
     func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: Int64) {
         peers.update(reports, destination: destinationHash, index: index, at: now)
@@ -89,7 +118,7 @@ final class Shipper {
         }
     }
 
-    private var isNew: Bool { progress == ArchiveProgress() }
+    private var isNew: Bool { progress.end == 0 && progress.base == 0 }
 
     /// Reports a failed probe, and a volume that hangs. A command has a timeout of its own.
     private func checkDirectory(at now: Int64) {
@@ -122,12 +151,13 @@ final class Shipper {
     }
 
     /// Collects finished deliveries. Returns the local files that proved to be corrupt or missing.
-    func collect(at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
+    func collect(stateIndex: UInt64, at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
         if !isStored { store() }
         var unusable: [(item: HistoryItem, error: StorageError)] = []
         for delivery in running {
             guard let result = delivery.job.result else { continue }
             running.removeAll { $0.job === delivery.job }
+            isPostponed = false
             switch result {
             case .success(.archived(let substitutes, let tail)):
                 if let tail, !delivery.item.file.isBase { (self.tail, peers.separate) = (tail, tail.separate) }
@@ -135,8 +165,9 @@ final class Shipper {
             case .success(.filesMissing(let path)):
                 status.failures += 1
                 host.report(.archiveEmptied(path: path))
-                (progress, receipts, tail) = (ArchiveProgress(), [], nil)
-                store()
+                startOver(after: stateIndex)
+            case .success(.beginsAfterForgetting): startOver(after: stateIndex)
+            case .success(.postponed): (isPostponed, backoff.notBefore) = (true, time.monotonic + HistorySettings.second)
             case .failure where delivery.job.cancellation.isCancelled: break
             case .failure(let error):
                 status.failures += 1
@@ -162,26 +193,24 @@ final class Shipper {
                 host.report(.archiveGap(destination: flag, first: progress.end + 1, last: item.start))
             }
             isDropping = false
-            skipped = substitutes.isEmpty ? 0 : skipped + 1
         }
         if substitutes.isEmpty {
-            // The same command may lead to another place on each host. The base makes this one restorable even then.
-            if case .command = destination, progress.isStandby, !item.file.isBase { progress.requireNewBase() }
             progress.add(item, wallTime: time.wall)
             receipts = receipts.suffix(ArchiveReport.maxReceipts - 1)
             receipts.append(ArchiveReport.Receipt(timeline: item.timeline, start: item.start, end: item.end))
+        } else if item.file.isBase {
+            progress.skip(base: item)
         } else {
             progress.add(substitutes, for: item, wallTime: time.wall)
             host.report(.archivedByPeer(item.file))
-            if case .command = destination, skipped == 1 { host.report(.commandLeftToPeer(first: item.start + 1)) }
         }
         store()
     }
 
     /// The oldest segment and the oldest base snapshot that the destination lacks, in log order.
     private func next(_ contents: HistoryContents, staged: HistoryItem?) -> [HistoryItem] {
-        let base = (contents.bases + [staged].compactMap { $0 }).filter(progress.lacks).min { $0.start < $1.start }
-        guard let segment = contents.segments.first(where: progress.lacks) else { return [base].compactMap { $0 } }
+        let base = (contents.bases + [staged].compactMap { $0 }).filter(awaits).min { $0.start < $1.start }
+        guard let segment = contents.segments.first(where: awaits) else { return [base].compactMap { $0 } }
         guard let base else { return [segment] }
         // A base snapshot does not wait for the segment in which it lies to be closed.
         return base.start <= segment.start || segment.file.isOpen ? [base, segment] : [segment, base]
@@ -196,8 +225,12 @@ final class Shipper {
         return peers.substitutes(for: item, after: progress.timeline == item.timeline ? progress.end : 0)
     }
 
+    private func mayWait(with item: HistoryItem, at time: ArchiverTime) -> Bool {
+        hasPeers && mayWaitForPeers && time.monotonic - item.writtenAt < settings.maxPeerWait
+    }
+
     private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
-        mayRelyOnPeers(for: item) && mayWaitForPeers && time.monotonic - item.writtenAt < settings.maxPeerWait
+        mayRelyOnPeers(for: item) && mayWait(with: item, at: time)
             && peers.hasArchiver(before: identity.member, at: time.monotonic)
             && (!item.file.isBase
                 || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
@@ -211,7 +244,7 @@ final class Shipper {
         let now = time.monotonic
         guard now >= backoff.notBefore else { return }
         for item in next(contents, staged: staged) {
-            let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.progress.lacks(item) != true
+            let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.awaits(item) != true
             let substitutes = substitutes(for: item)
             if substitutes.isEmpty, item != staged, isLeftToPeer(item, at: time) {
                 if item.file.isBase, item.end <= progress.end {
@@ -223,7 +256,9 @@ final class Shipper {
             let delivery = Delivery(
                 item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
                 archive: settings.archiveDirectory, substitutes: substitutes,
-                lastIndex: max(logEndAtStart, contents.state.index, item.end), exposesGap: skipped == 1)
+                lastIndex: max(logEndAtStart, contents.state.index, item.end),
+                reach: progress.timeline == item.timeline ? 0 : contents.endOfWindow(with: item),
+                forgottenUpTo: item.isErased(by: forgetting) ? forgetting?.upTo : nil, mayPostpone: mayWait(with: item, at: time))
             switch destination {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
@@ -250,7 +285,7 @@ final class Shipper {
     /// Called for a file that retention has removed. An open file keeps its space, so its delivery must end.
     func handleRemoval(of item: HistoryItem) {
         for delivery in running where delivery.item.file == item.file { delivery.job.cancellation.cancel() }
-        guard !item.file.isBase, progress.lacks(item), !isDropping else { return }
+        guard !item.file.isBase, awaits(item), !isDropping else { return }
         isDropping = true
         status.gaps += 1
         host.report(.droppedUnarchived(destination: flag, first: max(item.start, progress.end) + 1))
@@ -262,13 +297,14 @@ final class Shipper {
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
         for delivery in running { delivery.job.cancellation.cancel() }
-        guard let segment = contents.segments.first(where: progress.lacks) else { return }
+        guard let segment = contents.segments.first(where: awaits) else { return }
         host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))
     }
 
     func status(_ contents: HistoryContents, staged: HistoryItem?, at now: Int64) -> ArchiverStatus.Destination {
         var status = status
         (status.index, status.time, status.isRestorable) = (progress.end, progress.endTime, progress.isRestorable)
+        status.baseIndex = progress.base
         status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
         return status
     }

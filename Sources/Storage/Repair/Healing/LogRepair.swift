@@ -99,7 +99,7 @@ package struct LogRepair {
     private func durableState(historyEvents: Int) throws(StorageError) -> LogPosition {
         let state = try StateWriter(directory.stateDatabase, historyEvents: historyEvents)
         defer { state.closeWithoutWriting() }
-        try StateCheck.run(directory.stateDatabase)
+        try StateCheck.run(in: directory)
         guard try state.checkpoint(.full, timeoutMilliseconds: 1000).isComplete else {
             throw Self.blocked(directory.stateDatabase)
         }

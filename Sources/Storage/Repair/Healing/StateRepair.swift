@@ -64,7 +64,7 @@ package final class StateRepair {
             return true
         }
         do throws(StorageError) {
-            let state = try StateCheck.run(directory.stateDatabase, isCancelled: isCancelled)
+            let state = try StateCheck.run(in: directory, isCancelled: isCancelled)
             guard state.applied.index >= log.compactionPoint.position.index else { return true }
         } catch {
             // SQLITE_NOMEM and SQLITE_CANTOPEN say nothing about the contents, unlike a failed read or a missing table.
@@ -135,6 +135,7 @@ package final class StateRepair {
         Failpoint.hit("heal.obtained")
         if replacement != .emptyState { try SnapshotInstall.stage(replacementPath, in: directory) }
         try marker.setAside(withHistory: isHistoryInDoubt)
+        try MarkerFile.lostPages.remove(in: directory)
         if case .stateBeyondLog(let manifest) = replacement {
             try log.beginInstall(at: manifest.link, stateHash: manifest.stateHash)
         }

@@ -10,23 +10,28 @@ extension FullVerification {
     /// Returns true if the state database is readable and consistent with its own metadata.
     func checkState(_ connection: Connection) -> Bool {
         checkSchema(connection, Schema.state)
-        guard checkStructure(connection) else { return false }
+        let leftovers = Leftovers()
+        guard checkStructure(connection, onLostPages: { leftovers.pages = $0 }) else { return false }
         let findingsBefore = findings.count
         attempt(directory.stateDatabase) { () throws(StorageError) in
             let reader = try StateReader(connection)
             let state = try reader.state()
             applied = state.applied.index
-            try checkNodes(reader, state)
+            try checkNodes(reader, state, leftovers)
             try checkEvents(reader, state)
             _ = try reader.members()
         }
-        return findings.count == findingsBefore
+        guard findings.count == findingsBefore else { return false }
+        if let text = leftovers.text { notes.append(text) }
+        return true
     }
 
-    private func checkNodes(_ reader: StateReader, _ state: StateMetadata) throws(StorageError) {
+    private func checkNodes(_ reader: StateReader, _ state: StateMetadata, _ leftovers: Leftovers) throws(StorageError) {
         let file = directory.stateDatabase
         // Before the summary, which fails at the first missing value and cannot tell how many there are.
-        if let problem = try reader.findMVCCProblem(state) { report(file, "tables newest, deleted and revisions", problem) }
+        if let problem = try reader.findMVCCProblem(state, tolerating: leftovers) {
+            report(file, "tables newest, deleted and revisions", problem)
+        }
         let progress = progress
         let summary = try StateSummary(reader) { progress?("checking the state database", UInt64($0), nil) }
         nodes = UInt64(summary.nodes)
@@ -48,7 +53,7 @@ extension FullVerification {
             return problems.count < FullVerification.maxFindings
         }
         for problem in problems { report(problem) }
-        if let problem = try ValueLog.findProblem(reader) { report(file, "table change_values", problem) }
+        if let problem = try ValueLog.findProblem(reader, tolerating: leftovers) { report(file, "table change_values", problem) }
     }
 
     /// The reason why no store at the v2 index `index` can hold this node; nil if there is none.

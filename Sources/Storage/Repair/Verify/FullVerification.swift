@@ -173,10 +173,12 @@ package final class FullVerification {
     }
 
     /// Runs SQLite's integrity check. Returns true if it passes.
-    func checkStructure(_ connection: Connection) -> Bool {
+    func checkStructure(_ connection: Connection, onLostPages: ((String) -> Void)? = nil) -> Bool {
         progress?("checking the structure of \(connection.path)", 0, nil)
         let problems = attempt(connection.path) { () throws(StorageError) in
-            try mapErrors { () throws(SQLiteError) in try connection.integrityProblems(limit: FullVerification.maxFindings) }
+            try mapErrors { () throws(SQLiteError) in
+                try connection.integrityProblems(limit: FullVerification.maxFindings, onLostPages: onLostPages)
+            }
         }
         guard let problems else { return false }
         for problem in problems { report(connection.path, "the structure", problem) }

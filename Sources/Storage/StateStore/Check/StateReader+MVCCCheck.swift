@@ -7,7 +7,7 @@ private let maxCounter = Int64.max / 4 * 3
 
 extension StateReader {
     /// Describes the first inconsistency among the MVCC tables; nil if there is none. The state hash covers the latest states.
-    package func findMVCCProblem(_ state: StateMetadata) throws(StorageError) -> String? {
+    package func findMVCCProblem(_ state: StateMetadata, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> String? {
         let row = try integers(
             """
             SELECT (SELECT count(*) FROM newest), (SELECT count(*) FROM deleted),
@@ -25,13 +25,20 @@ extension StateReader {
             return "the tables go up to revision \(scan.last.revision) and change \(scan.last.change), "
                 + "but table state only to \(counters.current) and \(counters.change)"
         }
+        var unlinked = Int64(scan.unlinked.count)
+        if let leftovers, unlinked > 0, !scan.hasPurgedTooFar {
+            leftovers.rows.append("\(exchange(&unlinked, with: 0)) changes are back although a compaction has removed them")
+        }
+        // Leftovers could also be the only sign of a lost link or subtree.
+        let withoutPrevious = leftovers?.isEmpty == false ? try countChangesWithoutPrevious(after: counters.compacted) : 0
         let problems: [(count: Int64, text: String)] = [
             (row[0] - scan.live, "keys in newest do not match their change in revisions"),
             (scan.wrongValues, "long values differ from those that state_hash covers"),
             (row[1] - scan.deleted, "keys in deleted have no deletion in revisions"),
             (row[2], "keys are both live and deleted"),
             (scan.orphans, "changes belong to keys that are neither live nor deleted since"),
-            (Int64(scan.unlinked.count), "changes are back although a compaction has removed them"),
+            (withoutPrevious, "changes lack the state that they replaced"),
+            (unlinked, "changes are back although a compaction has removed them"),
             (scan.unordered, "changes are not in revision order"),
             (row[3], "keys have a lease that does not exist"),
             (row[4], "keys have a version or a revision out of range"),
@@ -41,6 +48,11 @@ extension StateReader {
         if let problem = problems.first(where: { $0.count != 0 }) { return "\(problem.count) \(problem.text)" }
         return counters.compacted > counters.current ? "the compaction revision is above the current revision" : nil
     }
+
+    private func countChangesWithoutPrevious(after revision: Int64) throws(StorageError) -> Int64 {
+        let condition = "revision > \(revision) AND version <> 1 AND previous NOT IN (SELECT change FROM revisions)"
+        return try integers("SELECT count(*) FROM revisions WHERE \(condition)", columns: 1).first ?? 0
+    }
 }
 
 /// Counts from one pass over table `revisions`. That table has the values and may not fit in memory, so it is read in row order.
@@ -49,10 +61,12 @@ private struct RevisionScan {
     private(set) var live: Int64 = 0
     private(set) var deleted: Int64 = 0
     private(set) var wrongValues: Int64 = 0
-    /// The rows that are newer than anything that `newest` and `deleted` know of their key.
+    /// The rows that compaction has not passed, and that are newer than anything that `newest` and `deleted` know of their key.
     private(set) var orphans: Int64 = 0
     /// The superseded rows that compaction has passed. Only a link from a row that it has not reached explains them.
     private(set) var unlinked: Set<Int64> = []
+    /// Whether compaction claims to have passed a row that is still readable.
+    private(set) var hasPurgedTooFar = false
     private(set) var unordered: Int64 = 0
     /// A read at an old revision follows the links, and ends only if each leads backwards.
     private(set) var invalidLinks: Int64 = 0
@@ -81,8 +95,9 @@ private struct RevisionScan {
             let (change, revision) = (rows.integer(0), rows.integer(1))
             live += rows.integer(2)
             deleted += rows.integer(3)
-            orphans += rows.integer(4)
+            if change <= purged, revision > compacted { hasPurgedTooFar = true }
             if change > purged {
+                orphans += rows.integer(4)
                 unlinked.remove(rows.integer(8))
             } else if rows.integer(2) == 0 {
                 unlinked.insert(change)

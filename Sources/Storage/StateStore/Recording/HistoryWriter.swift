@@ -19,6 +19,7 @@ package final class HistoryWriter: @unchecked Sendable {
         package var state = StateMark.origin.position
         package var timeline = Timeline.unassigned
         package var stateBytes = 0
+        package var forgetting = Forgetting()
         /// The segment that is being written.
         package var open: SegmentHeader?
         /// The segments that have ended since the last `takeProgress`.
@@ -91,7 +92,10 @@ package final class HistoryWriter: @unchecked Sendable {
 
     /// Called when `tree.db` has been opened, and after each of its commits.
     func handleStored(_ state: StateMetadata, timeline: UInt32, bytes: Int) {
-        shared.withLock { ($0.state, $0.timeline, $0.stateBytes) = (StateMark(state).position, timeline, bytes) }
+        shared.withLock {
+            ($0.state, $0.timeline, $0.stateBytes) = (StateMark(state).position, timeline, bytes)
+            $0.forgetting = state.forgetting
+        }
     }
 
     /// - Parameter stored: The state before the buffer, which `start` describes.

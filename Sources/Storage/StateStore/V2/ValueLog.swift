@@ -183,24 +183,36 @@ extension ValueLog {
         SQLiteError(extendedCode: 11, message: "a value is missing", file: file, sql: "table change_values")
     }
 
+    /// SQL for the indexes of the values that are in use.
+    static let references = """
+        SELECT value_index AS "index" FROM nodes WHERE value_index IS NOT NULL
+        UNION SELECT value_index FROM events WHERE value_index IS NOT NULL
+        UNION SELECT previous_value_index FROM events WHERE previous_value_index IS NOT NULL
+        """
+
     /// Describes the first mismatch between the value log and the references of nodes and events; nil if there is none.
-    package static func findProblem(_ reader: StateReader) throws(StorageError) -> String? {
+    package static func findProblem(_ reader: StateReader, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> String?
+    {
         let row = try reader.integers(
             """
-            WITH named AS (
-                SELECT value_index AS "index" FROM nodes WHERE value_index IS NOT NULL
-                UNION SELECT value_index FROM events WHERE value_index IS NOT NULL
-                UNION SELECT previous_value_index FROM events WHERE previous_value_index IS NOT NULL)
+            WITH named AS (\(references))
             SELECT (SELECT count(*) FROM named WHERE "index" NOT IN (SELECT "index" FROM change_values)),
                 (SELECT count(*) FROM change_values WHERE "index" NOT IN (SELECT "index" FROM named)),
                 (SELECT count(*) FROM event_only_values WHERE "index" NOT IN (SELECT "index" FROM events WHERE value_index IS NOT NULL)),
                 (SELECT count(*) FROM nodes WHERE value_index IS NOT NULL AND (value <> '' OR value_index <> modified)),
-                (SELECT count(*) FROM events WHERE value_index <> "index" OR previous_value_index <> previous_modified)
-            """, columns: 5)
-        guard row.count == 5 else { return "the consistency query returned no result" }
+                (SELECT count(*) FROM events WHERE value_index <> "index" OR previous_value_index <> previous_modified),
+                EXISTS (SELECT 1 FROM change_values WHERE "index" > (SELECT keys_index FROM state))
+                    OR EXISTS (SELECT 1 FROM event_only_values WHERE "index" > (SELECT keys_index FROM state)
+                        OR "index" IN named AND "index" NOT IN (SELECT "index" FROM events WHERE value_index IS NOT NULL))
+            """, columns: 6)
+        guard row.count == 6 else { return "the consistency query returned no result" }
         if row[0] > 0 { return "\(row[0]) values are missing" }
-        if row[1] > 0 { return "\(row[1]) orphaned rows in change_values" }
-        if row[2] > 0 { return "\(row[2]) orphaned rows in event_only_values" }
+        for (count, table) in [(row[1], "change_values"), (row[2], "event_only_values")] where count > 0 {
+            let problem = "\(count) orphaned rows in \(table)"
+            // The last column tells whether one would replace a future value, or get a value deleted that is in use.
+            guard let leftovers, row[5] == 0 else { return problem }
+            leftovers.rows.append(problem)
+        }
         if row[3] > 0 { return "\(row[3]) nodes refer to the wrong value or have two values" }
         return row[4] > 0 ? "\(row[4]) events refer to the wrong value" : nil
     }

@@ -37,12 +37,12 @@ package struct PreparedCopy {
             return try ManifestDatabase.readManifest(StateReader(file))
         }
         try FileOperations.remove(partial)
-        if let frozen {
+        if let frozen, !Leftovers.hasPages(database) {
             switch purpose {
             case .snapshot: break
             case .backup:
                 try frozen.withReader(cancellation) { (reader) throws(StorageError) in _ = try StateCheck.requireHash(reader) }
-            case .base: try StateCheck.run(frozen, cancellation)
+            case .base: try StateCheck.run(frozen, cancellation, tolerating: Leftovers())
             }
             let opened = try StateStream.open(frozen, cancellation, addManifest: addManifest)
             (stream, manifest) = (opened.source, opened.manifest)

@@ -36,6 +36,7 @@ package enum SnapshotInstall {
         // Without a staged file the swap is already done, and the existing WAL belongs to the new file.
         guard FileOperations.kind(directory.incomingStateDatabase) != nil else { return }
         for suffix in ["-wal", "-shm", "-journal", "-checkpoint"] { try FileOperations.remove(directory.stateDatabase + suffix) }
+        try MarkerFile.lostPages.remove(in: directory)
         // The removal must be durable before the rename: SQLite would apply the old WAL to the new file.
         try FileOperations.synchronize(directory.member)
         Failpoint.hit("install.old-removed")

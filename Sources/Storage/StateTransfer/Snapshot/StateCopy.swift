@@ -57,6 +57,21 @@ package enum StateCopy {
         try Schema.require(copy, Schema.state)
     }
 
+    /// Rewrites a private copy without its `Leftovers`. Nothing is deleted from one that fails the check.
+    package static func removeLeftovers(from path: String) throws(StorageError) {
+        let leftovers = Leftovers()
+        guard (try? StateCheck.run(path, tolerating: leftovers)) != nil, !leftovers.isEmpty else { return }
+        try mapErrors { () throws(SQLiteError) in
+            let connection = try Connection(path, as: .stateWriter)
+            defer { connection.close() }
+            try connection.execute(Leftovers.deletion)
+        }
+        try make(ofRunning: path, to: path + ".next", lock: StateFileLock(), cancellation: CancellationToken())
+        for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(path + suffix) }
+        try FileOperations.rename(path + ".next", to: path)
+        try StateCheck.run(path)
+    }
+
     /// Applies `log` up to `target` to the copy at `path`, then verifies it by recomputing the state hash.
     ///
     /// - Parameter log: Nil applies nothing.

@@ -1,3 +1,5 @@
+import SQLite
+
 /// The files that only `etclitectl forget` removes, and the record that this member has done so.
 extension DataDirectory {
     private var forgottenFile: String { member + "/forgotten" }
@@ -35,5 +37,32 @@ extension DataDirectory {
         for path in [history, logDirectory, member] where !FileOperations.isAbsent(path) { try FileOperations.synchronize(path) }
         Failpoint.hit("forget.before-record")
         try FileOperations.replace(forgottenFile, with: "\(entry)\n")
+    }
+
+    /// Describes what lies beside the member's own files, such as the files of an imported etcd. `forget` leaves it alone.
+    package func foreignFiles() throws(StorageError) -> [String] {
+        func entries(_ directory: String) throws(StorageError) -> [String] {
+            try FileOperations.list(directory).filter { !$0.hasPrefix("log.db") && $0 != "lost+found" }.map {
+                directory + "/" + $0
+            }
+            .filter { entry in ![path, member, logDirectory].contains { FileOperations.isSame($0, entry) } }
+        }
+        var found = try entries(path).map { $0 == etcdOriginal ? "etcd's files in \($0)" : $0 }
+        for directory in Set([logDirectory, importedWAL ?? logDirectory]).subtracting([member]).sorted() {
+            // A directory that cannot be listed may have files too.
+            if (try? entries(directory))?.isEmpty != true { found.append("the files in \(directory) other than log.db*") }
+        }
+        return found
+    }
+
+    /// etcd's `--wal-dir`, which the member's own need no longer be. A relative path lies within `etcd-original`.
+    private var importedWAL: String? {
+        guard let record = FileOperations.readSystemFile(importRecord), let connection = try? Connection(":memory:", as: .scratch)
+        else { return nil }
+        defer { connection.close() }
+        guard let query = try? connection.prepare("SELECT json_extract(?, '$.wal')") else { return nil }
+        defer { query.reset() }
+        guard (try? query.bind(1, text: Array(record.utf8))) != nil, (try? query.step()) == true else { return nil }
+        return query.text(0).hasPrefix("/") ? query.text(0) : nil
     }
 }

@@ -18,6 +18,7 @@ import SQLite
 ///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`CorruptionMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
+///         ├── lost-pages          tree.db has pages that nothing refers to (`MarkerFile.lostPages`)
 ///         ├── recording           the directory belongs to a recorder (`MarkerFile.recording`)
 ///         ├── forgotten           the last `Forgetting` that this member has carried out
 ///         ├── snap/db             for scripts that look for etcd's database (`EtcdMarker`)

@@ -9,6 +9,8 @@ package enum MarkerFile: String, CaseIterable {
     case logCorrupt = "log-corrupt"
     /// The directory belongs to `etcliteutl record`. A server would add revisions that the recorded cluster never had.
     case recording
+    /// `tree.db` has pages that are neither in use nor free; see `Leftovers`.
+    case lostPages = "lost-pages"
 
     package func path(in directory: DataDirectory) -> String { directory.member + "/" + rawValue }
 

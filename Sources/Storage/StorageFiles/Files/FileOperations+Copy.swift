@@ -71,10 +71,12 @@ extension FileOperations {
     }
 
     /// Runs `body` with `ThreadPacing`, which covers SQLite's writes and `writeAll`.
-    package static func paced<Value, Failure>(by pause: @escaping () -> Void, _ body: () throws(Failure) -> Value) throws(Failure)
+    package static func paced<Value, Failure>(
+        by pause: @escaping () -> Void, isBehind: @escaping () -> Bool = { false }, _ body: () throws(Failure) -> Value
+    ) throws(Failure)
         -> Value
     {
-        try ThreadPacing.run(pause: pause, body)
+        try ThreadPacing.run(pause: pause, isBehind: isBehind, body)
     }
 
     /// Writes all bytes, retrying after partial writes.

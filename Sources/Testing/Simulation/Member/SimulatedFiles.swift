@@ -25,12 +25,13 @@ final class SimulatedFiles: ReplicaFiles {
     func refresh(createsBallast: Bool) {}
     var archiveReports: [ArchiveReport] { mailbox?.outgoing ?? [] }
     func passToArchiver(_ report: StateReport, from member: MemberID) { mailbox?.receive(report, from: member) }
+    func archive(upTo index: Index) { mailbox?.recordCaughtUp(at: index.value) }
     func suspendArchiving(_ isSuspended: Bool) {}
 
     func checkState(onSound: @escaping () -> Void) {
         loop.run(after: loop.random.within(1_000...2_000_000)) { [loop] (member) throws(StorageError) in
             loop.world.count("checks after a suspicion")
-            try StateCheck.run(member.directory.stateDatabase)
+            try StateCheck.run(in: member.directory)
             onSound()
         }
     }

@@ -70,7 +70,8 @@ extension World {
     }
 
     private func requireSoundState(of host: SimulatedHost) throws(StorageError) {
-        let state = try StateCheck.run(host.directory.stateDatabase)
+        // Only a fault of the disk excuses leftovers.
+        let state = hadPageFault ? try StateCheck.run(in: host.directory) : try StateCheck.run(host.directory.stateDatabase)
         checks.installed(state.applied, hash: state.hash, by: host.id)
     }
 

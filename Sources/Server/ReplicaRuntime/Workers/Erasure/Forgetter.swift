@@ -49,7 +49,10 @@ final class Forgetter: Sendable {
     }
 
     /// The last `Forgetting.entry` that is carried out, and what a later one waits for.
-    var status: (finished: UInt64, activity: String) { progress.withLock { ($0.finished, $0.activity) } }
+    var status: (finished: UInt64, activity: String) {
+        let obstacle = archiveWorker?.status.forgettingObstacle
+        return progress.withLock { ($0.finished, obstacle ?? $0.activity) }
+    }
 
     private func startLatest(after entry: UInt64) {
         let forgetting: Forgetting? = progress.withLock {
@@ -65,6 +68,8 @@ final class Forgetter: Sendable {
     }
 
     private func eraseState(_ forgetting: Forgetting) {
+        // No erasure reaches those, and they may hold old values.
+        if let leftovers = scrubber.metrics.leftovers { return end(forgetting, .failed(leftovers)) }
         report("erasing tree.db, which waits for long reads, backups and disk space")
         flushWorker.erase(isClient: false) { [self] reason in
             if case .failed(let text) = reason { end(forgetting, .failed(text)) } else { eraseLog(forgetting) }
@@ -78,8 +83,8 @@ final class Forgetter: Sendable {
 
     private func removeHistory(_ forgetting: Forgetting) {
         guard let archiveWorker else { return removeSetAsideFiles(forgetting) }
-        report("removing the history, which waits for the archive")
-        archiveWorker.forget(upTo: forgetting.upTo) { [self] error in
+        report("removing the history")
+        archiveWorker.forget(forgetting) { [self] error in
             if let error { end(forgetting, error) } else { removeSetAsideFiles(forgetting) }
         }
     }

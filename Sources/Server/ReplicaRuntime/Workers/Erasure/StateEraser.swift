@@ -53,7 +53,7 @@ final class StateEraser: @unchecked Sendable {
         for request in due { request.done(reason) }
     }
 
-    func step(_ store: StateWriter, isCompacting: Bool, isVacuuming: Bool) throws(StorageError) {
+    func step(_ store: StateWriter, pins: RevisionPins, isCompacting: Bool, isVacuuming: Bool) throws(StorageError) {
         if store.state.forgetting != reported {
             reported = store.state.forgetting
             onForgetting.call(reported)
@@ -68,6 +68,8 @@ final class StateEraser: @unchecked Sendable {
         let now = WallClock.monotonic
         if compacted == nil {
             (compacted, lastProgress) = (store.state.revisions.compacted, now)
+            // No client may hold up an erasure. Its watch ends as compacted, and its read starts again.
+            pins.recordRemoval(before: store.state.revisions.compacted)
             requests.withLock { for offset in $0.indices { $0[offset].isCovered = true } }
         }
         if awaitsCompaction(of: store) {

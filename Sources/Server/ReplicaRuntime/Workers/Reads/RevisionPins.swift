@@ -35,13 +35,13 @@ final class RevisionPins: Sendable {
     /// unavailable from then on.
     func claimRemovable(of revision: Int64) -> Int64 {
         state.withLockedValue { state in
-            let removable = state.held.keys.reduce(revision, min)
+            let removable = min(revision, max(state.held.keys.min() ?? revision, state.removedBefore))
             state.removedBefore = max(state.removedBefore, removable)
             return removable
         }
     }
 
-    /// Records the compaction revision of an installed snapshot.
+    /// Makes the earlier revisions unavailable, even if they are held: for an installed snapshot, and for an erasure.
     func recordRemoval(before revision: Int64) { state.withLockedValue { $0.removedBefore = max($0.removedBefore, revision) } }
 
     /// If this returns true, every read transaction that has already begun has all rows of the revision.
