@@ -307,7 +307,7 @@ let targets: [Target] = [
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport",
-            "etclite",
+            "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets",
             protobuf,
         ] + nio,
         exclude: ["Clients"]),
@@ -317,7 +317,7 @@ let targets: [Target] = [
             "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport",
             "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", protobuf,
-            "GoCompat", "Kubernetes", "Presentation",
+            "GoCompat", "Kubernetes", "Presentation", .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + nioTLS + certificates,
         path: "Tests/FuzzTargets", swiftSettings: settings),
     program("fuzzer", ["FuzzTargets"], path: "tools/fuzzer"),

@@ -108,6 +108,7 @@ private final class RecordingResponseStream: ResponseStream {
     var text = ""
 
     func send(_ message: ByteBuffer) { text += String(buffer: message) }
+    func send(_ message: ByteBuffer, events: [OutputPiece]) { send(message) }
     func flush() {}
     func finish(_ error: V3Error?) { text += error?.message ?? "" }
 }

@@ -1,10 +1,51 @@
-/// The targets that speak HTTP/2 to the client port.
+import GRPCTransport
+import HTTPTransport
+import NIOCore
+import NIOEmbedded
+
+/// The targets that speak HTTP/2.
 extension FuzzTarget {
     /// Input: the bytes of a connection after the preface. Covers frames, HPACK, flow control, gRPC framing and plain requests.
     static let http2 = FuzzTarget(name: "http2") {
         try HTTP2.seeds()
     } run: { input in
         try HTTP2.isAccepted([HTTP2.preface] + input.splitInTwo)
+    }
+
+    /// Input: what a server sends to our gRPC client, one record for each call on the connection.
+    static let http2Client = FuzzTarget(name: "http2-client") {
+        HTTP2.serverSeeds
+    } run: { input in
+        let url = try HTTPURL(parsing: "http://server/t/Call")
+        let connection = GRPCClientConnection(to: url)
+        let channel = EmbeddedChannel(handler: connection)
+        defer { channel.embeddedEventLoop.run() }
+        defer { channel.pipeline.fireChannelInactive() }
+        for record in Records.split(input) {
+            let call = GRPCClientCall(url, [:], [Array(repeating: 1, count: 100)], halfCloses: true, maxMessageBytes: 1000)
+            var isSuccess: Bool?
+            func read() {
+                call.nextMessages(on: channel.eventLoop).assumeIsolated().whenComplete { result in
+                    switch result {
+                    case .success(.some): read()
+                    case .success(nil): isSuccess = true
+                    case .failure: isSuccess = false
+                    }
+                }
+            }
+            connection.begin(call, until: .distantFuture)
+            read()
+            // The first frame comes alone, because the client sends its request only after the SETTINGS.
+            let cut = 9 + Int(record.dropFirst(2).first ?? 0)
+            for part in [Array(record.prefix(cut))] + Array(record.dropFirst(cut)).splitInTwo {
+                channel.pipeline.fireChannelRead(ByteBuffer(bytes: part))
+            }
+            if isSuccess == true { continue }
+            channel.pipeline.fireChannelInactive()
+            precondition(isSuccess != nil, "a call outlives its connection")
+            return false
+        }
+        return true
     }
 
     /// Input: records of one byte that selects a method, and a message. Records for the same method in a row, with the high bit
@@ -64,6 +105,20 @@ private enum HTTP2 {
 
     static func head(_ method: String) -> [UInt8] {
         [0x83, 0x86] + field(":path", method) + field("content-type", "application/grpc")
+    }
+
+    static var serverSeeds: [[UInt8]] {
+        let (reply, trailers) = (message([1, 2, 3]), field("grpc-status", "0"))
+        let first = [frame(4, 0, 0, []), frame(1, 4, 1, [0x88]), frame(0, 0, 1, reply), frame(1, 5, 1, trailers)]
+        let second = [
+            frame(6, 0, 0, bytes("12345678")), frame(7, 0, 0, [0, 0, 0, 3, 0, 0, 0, 0]), frame(1, 5, 3, [0x88, 0xbe]),
+        ]
+        let padded = [
+            frame(4, 0, 0, [0, 1, 0, 0, 0, 0, 0, 4, 0, 0, 0, 16]), frame(8, 0, 1, [0, 0, 1, 0]), frame(8, 0, 0, [0, 0, 1, 0]),
+            frame(1, 0x28, 1, [1, 0, 0, 0, 0, 16, 0]), frame(9, 4, 1, [0x88]), frame(0, 8, 1, [1] + reply + [0]),
+            frame(1, 5, 1, trailers), frame(3, 0, 1, [0, 0, 0, 0]),
+        ]
+        return [Records.join([Array(first.joined()), Array(second.joined())]), Array(padded.joined())]
     }
 
     static func seeds() throws -> [[UInt8]] {

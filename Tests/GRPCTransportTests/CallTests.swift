@@ -18,7 +18,7 @@ struct CallTests {
         try client.call("/t/Echo", "again", stream: 3)
         let second = try client.frames()
         #expect(second.first?.payload == [0x88, 0xbf] && second.last?.payload == [0xbe])
-        #expect(client.server.bufferedBytes == 0)
+        #expect(client.bufferedBytes == 0)
     }
 
     @Test("A client without a dynamic table gets a table size update and literal headers")

@@ -36,7 +36,7 @@ private final class TestPort: Sendable {
     func counts() throws -> (connections: Int, guests: Int, held: Int) {
         let parts = parts
         return try group.next().submit {
-            (parts.value.0.connectionCount, parts.value.1.connectionCount, parts.value.1.bufferedBytes)
+            (parts.value.0.connectionCount, parts.value.1.connectionCount, parts.value.1.budget.usedBytes)
         }.wait()
     }
 

@@ -20,7 +20,7 @@ struct FlowTests {
         try client.send(8, 0, 1, [0, 1, 0, 0])
         frames = try client.frames()
         #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 100_005 - 65_535)
-        #expect(frames.last?.flags == 5 && client.server.bufferedBytes == 0)
+        #expect(frames.last?.flags == 5 && client.bufferedBytes == 0)
     }
 
     @Test("SETTINGS adjusts the windows of open streams, even below zero")
@@ -53,24 +53,6 @@ struct FlowTests {
         #expect(notifications == 1 && call.isWritable && call.unsentBytes == 0)
     }
 
-    @Test("Unread large responses make later calls wait; small responses do not")
-    func unreadLargeResponsesQueueLaterCalls() throws {
-        let client = try TestClient()
-        func begun() -> Int { client.responder.events.count { $0 == "begun" } }
-        // Nothing can be sent after the first 65,535 bytes.
-        for number in 0..<200 { try client.call("/t/LargeInTurn", "1000000", stream: UInt32(1 + 2 * number)) }
-        #expect((4...17).contains(begun()) && client.server.bufferedBytes < 18 << 20, "\(begun())")
-        // Once the client reads everything, all calls are served.
-        for frame: [UInt8] in [[0x7f, 0, 0, 0]] { try client.send(8, 0, 0, frame) }
-        for number in 0..<200 {
-            try client.send(8, 0, UInt32(1 + 2 * number), [0, 0x20, 0, 0])
-            _ = try client.frames()
-        }
-        #expect(begun() == 200 && client.server.bufferedBytes == 0)
-        for number in 200..<1200 { try client.call("/t/LargeInTurn", "5", stream: UInt32(1 + 2 * number)) }
-        #expect(begun() == 1200)
-    }
-
     @Test("A client whose socket is full at every tick but drains in between does not time out")
     func intermittentlyWritableClientDoesNotTimeOut() throws {
         var limits = GRPCLimits()
@@ -98,7 +80,7 @@ struct FlowTests {
         let client = try TestClient()
         let message = TestClient.message([UInt8](repeating: 0x61, count: 1_500_000))
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
-        var (window, offset) = (GRPCLimits.streamWindow, 0)
+        var (window, offset) = (client.server.firstWindow, 0)
         while offset < message.count {
             let count = min(16_384, message.count - offset, window)
             try #require(count > 0)
@@ -108,7 +90,7 @@ struct FlowTests {
                 window += frame.payload.reduce(0) { $0 << 8 | Int($1) }
             }
         }
-        #expect(client.responder.events.count == 2 && client.server.bufferedBytes == 0)
+        #expect(client.responder.events.count == 2 && client.bufferedBytes == 0)
     }
 
     @Test("A PING after a response is acknowledged at once")
@@ -232,7 +214,7 @@ struct FlowTests {
             client.channel.embeddedEventLoop.run()
             if client.channel.isActive { client.channel.close(promise: nil) }
             client.channel.embeddedEventLoop.run()
-            #expect(client.server.bufferedBytes == 0 && client.server.connectionCount == 0)
+            #expect(client.bufferedBytes == 0 && client.server.connectionCount == 0)
         }
     }
 }

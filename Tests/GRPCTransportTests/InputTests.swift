@@ -56,10 +56,10 @@ struct InputTests {
         try client.call("/t/Echo", "meanwhile", stream: 5)
         #expect(TestClient.response(try client.frames(), stream: 5).text == "meanwhile")
         #expect(client.responder.events == ["/t/Hold", "/t/Hold", "/t/Echo"])
-        #expect(client.server.bufferedBytes > GRPCLimits.inputBytesPerTurn)
+        #expect(client.bufferedBytes > GRPCLimits.inputBytesPerTurn)
         client.runTurns()
         #expect(client.responder.events.dropFirst(3).map(\.utf8.count) == [1 << 20, 1, 9, 2, 9])
-        #expect(client.server.bufferedBytes == 0)
+        #expect(client.bufferedBytes == 0)
     }
 
     @Test("Connections share one allowance for decompression, and take turns")
@@ -99,7 +99,7 @@ struct InputTests {
         #expect(client.responder.events.count { Int($0) != nil } < 600)
         client.runTurns()
         #expect(client.responder.events.filter { Int($0) != nil } == flood && client.responder.events.last == "input end")
-        #expect(client.server.bufferedBytes == 0)
+        #expect(client.bufferedBytes == 0)
     }
 
     @Test("The size limit applies to the decompressed message", arguments: [(300_000, true), (300_001, false), (8 << 20, false)])
@@ -111,18 +111,18 @@ struct InputTests {
         client.runTurns()
         let trailers = TestClient.response(try client.frames(), stream: 1).trailers
         #expect(trailers.contains("after decompression larger than max") != isServed, "\(trailers)")
-        #expect(client.responder.events.count == (isServed ? 3 : 1) && client.server.bufferedBytes == 0)
+        #expect(client.responder.events.count == (isServed ? 3 : 1) && client.bufferedBytes == 0)
     }
 
-    @Test("A message that would overdraw the memory budget is rejected while it is decompressed")
-    func exhaustedBudgetEndsDecompression() throws {
-        let loop = EmbeddedEventLoop()
-        let client = try TestClient(budget: MemoryBudget(maxBytes: 200_000, loop: loop))
+    @Test func messageIsNotDecompressedUntilItsOriginalSizeHasRoom() throws {
+        let client = try TestClient(budget: MemoryBudget(maxBytes: 1 << 20))
+        let other = client.takeOverdraft()
         try hold(client, Self.letters(2 << 20))
         client.runTurns()
-        #expect(TestClient.response(try client.frames(), stream: 1).trailers.contains("too many requests"))
-        #expect(client.responder.events == ["/t/Hold"] && client.server.bufferedBytes == 0)
-        loop.advanceTime(by: .seconds(5))
+        #expect(client.responder.events == ["/t/Hold"] && client.responder.held.first?.inflater == nil)
+        other.close()
+        client.runTurns()
+        #expect(client.responder.events.count == 3 && client.bufferedBytes == 0)
     }
 
     @Test("A call that is cancelled during decompression releases its memory and delays no other")
@@ -132,7 +132,7 @@ struct InputTests {
         try client.send(3, 0, 1, [0, 0, 0, 8])
         try hold(client, Self.letters(2), stream: 3)
         client.runTurns()
-        #expect(client.responder.events == ["/t/Hold", "/t/Hold", "aa", "input end"] && client.server.bufferedBytes == 0)
+        #expect(client.responder.events == ["/t/Hold", "/t/Hold", "aa", "input end"] && client.bufferedBytes == 0)
     }
 
     @Test("An invalid compressed message ends only its call, with Internal")

@@ -107,7 +107,7 @@ struct PlainRequestTests {
         try client.send(1, 5, 3, Self.head("GET", "/a"))
         let frames = try client.frames()
         #expect(Self.body(frames, 1).utf8.count == 65_535 && Self.body(frames, 3) == "GET /a h ann none 0")
-        #expect(client.server.bufferedBytes > 0)
+        #expect(client.bufferedBytes > 0)
         for _ in 0..<10 { exchange.push(chunk) }
         #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 8])])
         #expect(http.closedCount == 1 && client.server.budget.usedBytes == 0)
@@ -115,10 +115,7 @@ struct PlainRequestTests {
 
     @Test(arguments: [10_000, 60_000])
     func streamsOfOneConnectionCannotOverdrawBudget(responseBytes: Int) throws {
-        let loop = EmbeddedEventLoop()
-        let budget = MemoryBudget(maxBytes: 1 << 20, loop: loop)
-        // Lets the budget's timer expire.
-        defer { loop.advanceTime(by: .seconds(2)) }
+        let budget = MemoryBudget(maxBytes: 1 << 20)
         let client = try TestClient(initialSettings: [0, 4, 0, 0, 0, 0], budget: budget, http: http)
         for stream in stride(from: UInt32(1), to: 400, by: 2) { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
         for exchange in http.held { exchange.respond(.ok, .text, body: ByteBuffer(repeating: 0x61, count: responseBytes)) }
@@ -144,16 +141,17 @@ struct PlainRequestTests {
     }
 
     @Test func connectionThatTakesAllStreamsDoesNotLockOutAnother() throws {
-        let client = try TestClient(http: http, maxConnections: 2)
-        for stream: UInt32 in [1, 3, 5] { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
-        #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: 5, payload: [0, 0, 0, 7])])
+        let client = try TestClient(budget: MemoryBudget(maxBytes: 100_000), http: http)
+        for stream in stride(from: UInt32(1), to: 60, by: 2) { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
+        #expect(try client.frames().last == TestFrame(type: 3, flags: 0, stream: 59, payload: [0, 0, 0, 7]))
+        let admitted = http.held.count
         let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
         try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 2)).wait()
         let socket = AcceptedSocket(isEncrypted: false, commonName: [], listener: client.listener) { other.close(promise: nil) }
         try client.server.adopt(other, socket)
         let request = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 5, 1, Self.head("GET", "/hold"))
         try other.writeInbound(ByteBuffer(bytes: request))
-        #expect(http.held.count == 3)
+        #expect(http.held.count == admitted + 1)
     }
 
     @Test func drainWaitsForResponse() throws {

@@ -41,14 +41,6 @@ final class TestResponder: GRPCResponder {
                 call.send(ByteBuffer(repeating: 0x61, count: Int(String(buffer: message)) ?? 0))
                 call.finish(0, "")
             }
-        case "/t/LargeInTurn":
-            call.onMessage = { message in
-                call.whenAdmitted(for: message, .largeResponse) { [self] message in
-                    events.append("begun")
-                    call.send(ByteBuffer(repeating: 0x61, count: Int(String(buffer: message)) ?? 0))
-                    call.finish(0, "")
-                }
-            }
         case "/t/Hold":
             held.append(call)
             call.onMessage = { [self] in events.append(String(buffer: $0)) }
@@ -82,14 +74,12 @@ final class TestClient {
     /// - Parameter start: The time of the embedded loop. A test of deadlines, which use the real clock, passes the real time.
     init(
         _ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil,
-        startingAt start: NIODeadline = .uptimeNanoseconds(0), http: (any HTTPResponder)? = nil, isServing: Bool = true,
-        maxConnections: Int = HTTPServerLimits().maxConnections
+        startingAt start: NIODeadline = .uptimeNanoseconds(0), http: (any HTTPResponder)? = nil, isServing: Bool = true
     ) throws {
         channel.embeddedEventLoop.advanceTime(to: start)
         let loop = channel.embeddedEventLoop
         var httpLimits = HTTPServerLimits()
         httpLimits.maxBodyBytes = 1 << 20
-        httpLimits.maxConnections = maxConnections
         listener = http.map { Listener(responder: $0, limits: httpLimits, loop: loop, budget: budget) }
         server = GRPCServer(
             responder: responder, limits: limits, loop: loop, isServing: isServing, budget: listener?.budget ?? budget)
@@ -144,6 +134,16 @@ final class TestClient {
     func call(_ path: String, _ text: String, stream: UInt32, _ fields: [(String, String)] = []) throws {
         try send(1, 4, stream, Self.headerBlock(path, fields))
         try send(0, 1, stream, Self.message(Array(text.utf8)))
+    }
+
+    /// The memory in use, without the fixed cost of the calls that the responder holds.
+    var bufferedBytes: Int { responder.held.reduce(server.budget.usedBytes) { $0 - $1.account[.call] } }
+
+    /// Until the account is closed, no call can exceed its share.
+    func takeOverdraft() -> MemoryAccount {
+        let account = MemoryAccount(ConnectionMemory(server.budget, of: channel))
+        precondition(account.reserve(.response, server.budget.maxBytes))
+        return account
     }
 
     /// Lets the server deliver the input that waits for a later turn.

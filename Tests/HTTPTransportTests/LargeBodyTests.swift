@@ -15,7 +15,7 @@ struct LargeBodyTests {
     /// Limits that admit one large body at a time.
     private static var limits: HTTPServerLimits {
         var limits = HTTPServerLimits()
-        limits.maxBufferedBytes = 16 * 200_000
+        limits.maxBufferedBytes = 400_000
         return limits
     }
 
@@ -29,7 +29,7 @@ struct LargeBodyTests {
         for _ in 0..<20 {
             pause(milliseconds: 10)
             // At most one socket read is buffered.
-            #expect(try server.onLoop { listener, _ in listener.bufferedBytes } <= 70_000)
+            #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } <= 2 * 150_000 + 70_000)
         }
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } == 1)
         // Small requests are not affected.
@@ -44,11 +44,11 @@ struct LargeBodyTests {
     @Test("An ordinary body does not wait for huge bodies that never finish")
     func ordinaryBodyDoesNotWaitForStalledHugeBodies() throws {
         var limits = Self.limits
-        (limits.largeBodyTimeoutSeconds, limits.maxBodyBytes) = (1000, 8 << 20)
+        limits.maxBufferedBytes = 4 << 20
         let server = try TestServer(limits)
         let stuck = try (0..<10).map { _ in try server.client() }
-        for client in stuck { client.send(Self.put("/a", "Content-Length: 4000000\r\n") + "some") }
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 0 })
+        for client in stuck { client.send(Self.put("/a", "Content-Length: 4000000\r\n") + Self.body.prefix(10_000)) }
+        #expect(try server.eventually { listener, _ in listener.budget.usedBytes > 0 })
         let other = try server.client()
         other.send(Self.put("/b") + Self.body)
         #expect(try other.receiveResponse().hasSuffix("put /b complete 150000"))
@@ -61,11 +61,11 @@ struct LargeBodyTests {
     func disconnectReleasesReservationOrQueueSlot() throws {
         let server = try TestServer(Self.limits)
         var first: RawClient? = try server.client()
-        first?.send(Self.put("/a") + "some")
+        first?.send(Self.put("/a") + Self.body.prefix(10_000))
         #expect(try server.eventually { listener, _ in listener.connectionCount == 1 })
         pause(milliseconds: 50)
         var second: RawClient? = try server.client()
-        second?.send(Self.put("/b") + "some")
+        second?.send(Self.put("/b") + Self.body.prefix(10_000))
         pause(milliseconds: 50)
         let third = try server.client()
         let sender = BackgroundSender(
@@ -81,9 +81,7 @@ struct LargeBodyTests {
 
     @Test("Expect: 100-continue is granted at once and reserves nothing until the body arrives")
     func expectContinueReservesNothingUntilBodyArrives() throws {
-        var limits = Self.limits
-        limits.largeBodyTimeoutSeconds = 1000
-        let server = try TestServer(limits)
+        let server = try TestServer(Self.limits)
         let silent = try (0..<20).map { _ in try server.client() }
         for client in silent {
             client.send(Self.put("/a", "Content-Length: 150000\r\nExpect: 100-continue\r\n"))
@@ -102,12 +100,10 @@ struct LargeBodyTests {
 
     @Test("A client that stalls in a large body is closed when others are waiting")
     func stalledBodyIsClosedWhenOthersWait() throws {
-        var limits = Self.limits
-        limits.largeBodyTimeoutSeconds = 1000
-        let server = try TestServer(limits)
+        let server = try TestServer(Self.limits)
         let stalled = try server.client()
-        stalled.send(Self.put("/a") + "some")
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 0 })
+        stalled.send(Self.put("/a") + Self.body.prefix(10_000))
+        #expect(try server.eventually { listener, _ in listener.budget.usedBytes > 150_000 })
         let other = try server.client()
         let sender = BackgroundSender(other, Self.put("/b") + Self.body)
         #expect(try other.receiveResponse().hasSuffix("put /b complete 150000"))
@@ -115,26 +111,9 @@ struct LargeBodyTests {
         sender.join()
     }
 
-    @Test("A body that arrives too slowly times out when others are waiting")
-    func slowBodyTimesOutWhenOthersWait() throws {
-        var limits = Self.limits
-        limits.largeBodyTimeoutSeconds = 1
-        let server = try TestServer(limits)
-        let slow = try server.client()
-        slow.send(Self.put("/a") + "some")
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 0 })
-        let next = try server.client()
-        let sender = BackgroundSender(next, Self.put("/b") + Self.body)
-        #expect(try next.receiveResponse().hasSuffix("put /b complete 150000"))
-        #expect(try slow.receiveAll().isEmpty)
-        sender.join()
-    }
-
-    @Test("A long-running request does not keep its reservation", arguments: ["GET /hold", "POST /watch", "POST /hold"])
+    @Test("A stream does not keep the reservation of its request", arguments: ["GET /watch", "POST /watch"])
     func longRunningRequestGivesUpReservation(request: String) throws {
-        var limits = Self.limits
-        limits.largeBodyTimeoutSeconds = 1
-        let server = try TestServer(limits)
+        let server = try TestServer(Self.limits)
         let (watcher, second) = (try server.client(), try server.client())
         watcher.send("\(request) HTTP/1.1\r\nHost: x\r\nContent-Length: 150000\r\n\r\n" + Self.body)
         #expect(try server.eventually { listener, _ in listener.requestsTotal == 1 })

@@ -17,14 +17,14 @@ struct UnreadTests {
         // The kernel accepts a few megabytes, and one 3 MB response waits in the server.
         for _ in 0..<20 {
             pause(milliseconds: 20)
-            #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 4_000_000)
+            #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } < 4_000_000)
         }
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } < 10)
         for _ in 0..<40 {
             #expect(try client.receive(through: "\r\n\r\n").contains("Content-Length: 3000000\r\n"))
             _ = try client.receive(3_000_000)
         }
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes == 0 })
+        #expect(try server.eventually { listener, _ in listener.budget.usedBytes == 0 })
     }
 
     @Test("Unread small responses also apply backpressure to endless pipelining", arguments: [false, true])
@@ -34,7 +34,7 @@ struct UnreadTests {
         let requests = String(repeating: Self.get("/\(String(repeating: "a", count: 2000))"), count: 20_000)
         client.sendUntilBlocked(Array(requests.utf8), seconds: 1)
         // Less than 300,000 bytes, in buffers whose capacity is a power of two.
-        #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 600_000)
+        #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } < 600_000)
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } < 20_000)
     }
 
@@ -47,13 +47,14 @@ struct UnreadTests {
         client.send("POST /a HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n" + body)
         _ = try client.receiveResponse()
         client.send(Self.get("/hold") + String(repeating: Self.get("/a"), count: 2000))
-        #expect(try server.eventually { listener, responder in responder.held.count == 1 && listener.bufferedBytes > 50_000 })
+        #expect(
+            try server.eventually { listener, responder in responder.held.count == 1 && listener.budget.usedBytes > 32 << 10 })
         let sender = BackgroundSender(client, String(repeating: Self.get("/a"), count: 200_000))
         // Block the event loop while the data arrives.
         try server.onLoop { _, _ in pause(milliseconds: 300) }
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes > 64 << 10 })
+        #expect(try server.eventually { listener, _ in listener.budget.usedBytes > 32 << 10 })
         // The budget counts the capacity of the input buffer.
-        #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 270_000)
+        #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } < 270_000)
         // Ends the blocked send.
         client.hangUp()
         sender.join()
@@ -119,7 +120,7 @@ struct UnreadTests {
         var skippedSeconds = 0
         for _ in 0..<2000 where !isClosed {
             // Add nothing to an existing backlog. The kernel may accept a little of it later, although the client reads nothing.
-            if try server.onLoop({ listener, _ in listener.bufferedBytes }) == 0 {
+            if try server.onLoop({ listener, _ in listener.budget.usedBytes }) == 0 {
                 writer.send(Self.get("/large-tick"))
                 _ = try writer.receiveResponse()
             } else {
@@ -140,17 +141,16 @@ struct UnreadTests {
         let server = try TestServer(limits, isEncrypted: isEncrypted)
         let clients = try (0..<2).map { _ in try server.client() }
         for client in clients { client.send(Self.get("/huge")) }
-        #expect(try server.eventually { listener, _ in listener.bufferedBytes >= 20_000_000 })
+        #expect(try server.eventually { listener, _ in listener.budget.usedBytes >= 10_000_000 })
         let client = try server.client()
         client.send(Self.get("/small"))
         #expect(try client.receiveResponse().hasPrefix("HTTP/1.1 200"))
-        // At most one of them finds the share for large responses free.
         let late = try (0..<2).map { _ in try RawClient(port: server.port, seconds: 60) }
         for client in late {
             client.send(Self.get("/huge"))
             #expect(try client.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 200"))
         }
-        #expect(try server.eventually { listener, _ in listener.evictedConnectionsTotal > 0 })
+        #expect(try server.eventually { listener, _ in listener.budget.evictedTotal > 0 })
         withExtendedLifetime(clients) {}
     }
 
@@ -170,11 +170,11 @@ struct UnreadTests {
         for _ in 0..<400 where try server.onLoop({ _, responder in responder.closedCount }) < 20 {
             writer.send(Self.get("/large-tick"))
             #expect(try writer.receiveResponse().hasSuffix("tick"))
-            peakBytes = max(peakBytes, try server.onLoop { listener, _ in listener.bufferedBytes })
+            peakBytes = max(peakBytes, try server.onLoop { listener, _ in listener.budget.usedBytes })
         }
         // Unshared, it would be 40 times as much. Clients with larger kernel buffers hold a few of the later events.
         #expect(peakBytes > 500_000 && peakBytes < 20_000_000, "\(peakBytes)")
-        #expect(try server.onLoop { listener, _ in listener.evictedConnectionsTotal } == 0)
+        #expect(try server.onLoop { listener, _ in listener.budget.evictedTotal } == 0)
         withExtendedLifetime(clients) {}
     }
 
@@ -189,13 +189,13 @@ struct UnreadTests {
             let client = try server.client()
             client.send(text)
             clients.append(client)
-            #expect(try server.onLoop { listener, _ in listener.bufferedBytes } < 3_000_000)
+            #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } < 3_000_000)
         }
-        // An admitted client gets no response, so read only from those that have one.
+        // An admitted client gets no response, and the connection of another is closed.
         var isRejected = false
         for _ in 0..<1500 where !isRejected {
             pause(milliseconds: 10)
-            isRejected = clients.contains { $0.isReadable && (try? $0.receiveAll())?.hasPrefix("HTTP/1.1 503") == true }
+            isRejected = clients.contains(where: \.isReadable)
         }
         #expect(isRejected)
     }

@@ -15,7 +15,7 @@ struct RangeCursor {
     private var count: Int64 = 0
     /// The number of keys that pass the filters, as far as it is known.
     private var matches = 0
-    private var returned = (keys: 0, bytes: 0)
+    private var returnedKeys = 0
 
     /// - Precondition: The revision can be read.
     init(_ request: RangeRequest, at revision: Int64?) {
@@ -28,11 +28,6 @@ struct RangeCursor {
 
     private var isSingleKey: Bool { request.range.end == .single }
     var isFinished: Bool { uncounted.isEmpty && unscanned == nil && candidates.isEmpty }
-
-    /// The size of the keys that are still to come, extrapolated from the earlier ones.
-    var expectedBytes: Int {
-        returned.keys == 0 ? 0 : returned.bytes / returned.keys * max(0, min(matches, limit) - returned.keys)
-    }
 
     /// Returns the next keys. `count` and `hasMore` are valid once the cursor is finished.
     mutating func advance<View: MVCCView>(_ view: View, _ page: inout RangeLimit) throws(View.Failure) -> RangeResult {
@@ -53,7 +48,7 @@ struct RangeCursor {
             }
         }
         if unscanned == nil, !candidates.isEmpty { result.keyValues = try loadCandidates(view, &page) }
-        returned = (returned.keys + result.keyValues.count, result.keyValues.reduce(returned.bytes) { $0 + $1.bytes })
+        returnedKeys += result.keyValues.count
         (result.count, result.hasMore) = (count, matches > limit)
         return result
     }
@@ -74,9 +69,9 @@ struct RangeCursor {
         -> [KeyValue]
     {
         matches = Int(count)
-        let wanted = limit - returned.keys
+        let wanted = limit - returnedKeys
         var states: [KeyValue] = []
-        states.reserveCapacity(max(0, min(wanted, matches - returned.keys, page.keys, RangeLimit.page.keys)))
+        states.reserveCapacity(max(0, min(wanted, matches - returnedKeys, page.keys, RangeLimit.page.keys)))
         unscanned = try view.visit(
             range, at: revision, isDescending: request.order == .descending, withValues: !request.isKeysOnly
         ) { state in

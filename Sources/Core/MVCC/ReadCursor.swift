@@ -64,7 +64,7 @@ package final class ReadCursor {
                 page.pieces.append(.endTxn)
             }
         } while !isIdle && !limit.isExhausted && !view.shouldYield
-        (page.isLast, page.expectedBytes, page.cursorBytes) = (isIdle, range?.expectedBytes ?? 0, range?.candidateBytes ?? 0)
+        (page.isLast, page.cursorBytes) = (isIdle, range?.candidateBytes ?? 0)
         if page.isLast { pin = nil }
         return .success(page)
     }
@@ -111,8 +111,6 @@ package struct ReadPage: Sendable {
     package fileprivate(set) var pieces: [Piece] = []
     package fileprivate(set) var isLast = false
     package fileprivate(set) var bytes = 0
-    /// An estimate of the rest of the current range.
-    package fileprivate(set) var expectedBytes = 0
     /// The memory that the cursor holds for sorting.
     package fileprivate(set) var cursorBytes = 0
 }

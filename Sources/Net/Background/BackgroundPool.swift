@@ -63,16 +63,20 @@ package final class BackgroundPool: TaskExecutor, @unchecked Sendable {
     }
 
     /// Runs `work`, and then `completion` in a later tick of `loop`, which must be the calling thread's.
+    ///
+    /// - Returns: A function that withdraws work that has not begun. Call it on `loop`.
+    @discardableResult
     package func run<Value: Sendable, Failure>(
         from address: [UInt8] = [], on loop: any EventLoop, _ work: @escaping @Sendable () throws(Failure) -> Value,
         completion: @escaping (Result<Value, Failure>) -> Void
-    ) {
+    ) -> () -> Void {
         // A box, because `completion` must be released on the loop and the thread may hold the last reference.
         let box = NIOLoopBoundBox(Optional(completion), eventLoop: loop)
-        submit(from: address) {
+        let withdraw = submit(from: address) {
             let result = Result(catching: work)
             loop.execute { box.value.take()?(result) }
         }
+        return { _ = withdraw() }
     }
 
     package func enqueue(_ job: consuming ExecutorJob) {

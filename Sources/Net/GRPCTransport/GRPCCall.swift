@@ -5,6 +5,12 @@ import NIOCore
 package protocol GRPCResponder: AnyObject {
     /// Must lead to exactly one `finish`, now or later, unless `onEnd` fires first.
     func begin(_ call: GRPCCall)
+    /// The user whom the headers of a new call are already known to authenticate, and to whom it is charged.
+    func knownUser(of call: GRPCCall) -> [UInt8]?
+}
+
+extension GRPCResponder {
+    package func knownUser(of call: GRPCCall) -> [UInt8]? { nil }
 }
 
 /// One gRPC call: request messages, response messages and a status. Confined to the connection's event loop.
@@ -14,6 +20,9 @@ package protocol GRPCResponder: AnyObject {
 package final class GRPCCall {
     /// Such as `/etcdserverpb.KV/Put`.
     package let path: String
+    package let account: MemoryAccount
+    /// Whether the call has one request, which stays charged while it is served. Further ones are discarded.
+    package var isUnary = false
     /// Receives each message without its length prefix. Messages that arrived earlier are delivered when this is set.
     package var onMessage: ((ByteBuffer) -> Void)? {
         get { messageHandler }
@@ -64,12 +73,12 @@ package final class GRPCCall {
     /// Set if the stream carries a plain HTTP request. Only the flow control and the life cycle of the call are then used.
     var plainRequest: PlainRequestChannel?
 
-    /// Bytes received since the last WINDOW_UPDATE for this stream.
-    var receivedBytes = 0
+    /// What the client may still send.
+    var receiveWindow: Int
     /// Received bytes that are not delivered: the beginning of a message, or whole messages if `hasUndelivered`.
     var partial = ByteBuffer()
     /// A whole message waits: there is no `onMessage` yet, the input is paused, the client does not read its responses, or the
-    /// call waits for its turn.
+    /// call waits for memory or its turn.
     var hasUndelivered = false
     var hasDeliveredMessage = false
     /// The calls of `pauseInput` without a `resumeInput`.
@@ -78,29 +87,17 @@ package final class GRPCCall {
     var inflater: GzipInflater?
     /// Whether the call is in the connection's `waitingCalls`.
     var isWaitingForTurn = false
-    /// See `chargeRequest`.
-    var requestBytes = 0
-    /// The part of the connection's account that this call is charged with.
-    var charged = (buffered: 0, state: 0)
-    /// The reservation for a large request or response. The end of the call releases it.
-    package var reservation: MemoryReservation? {
-        didSet { if reservation != nil { (connection.hasReservations, pace) = (true, ClientPace()) } }
+    var hasWholeRequest: Bool { isUnary && hasDeliveredMessage }
+    /// Whether the client has to read a response or to send the rest of a request.
+    var isWaitingForClient: Bool {
+        unsentBytes > 0
+            || (!hasDeliveredMessage || partial.readableBytes > 0) && !hasUndelivered && !account.isWaiting(for: .request)
     }
-    var pace = ClientPace()
-    var isAwaitingRestOfMessage: Bool { partial.readableBytes > 0 && !hasUndelivered && reservation?.isWaiting != true }
-    /// The memory budget has paused the call, and the connection will try again.
-    var isThrottled = false
 
     /// The stream's flow-control window for sending.
     var sendWindow: Int
     var queue = SendQueue()
     package internal(set) var unsentBytes = 0
-    /// The total size of all response messages.
-    var responseBytes = 0
-    /// The index of the connection's `CallLimiter` that counts this call as in flight.
-    var limiterIndex: Int?
-    /// The request message, while the call is queued in a `CallLimiter`.
-    var queuedMessage = ByteBuffer()
     var isFull = false
     /// Whether the call is in the connection's `sendableCalls`.
     var isQueuedForSending = false
@@ -113,12 +110,14 @@ package final class GRPCCall {
         self.sendWindow = sendWindow
         self.connection = connection
         path = headers.path
+        account = MemoryAccount(connection.memory)
+        receiveWindow = connection.server.firstWindow
         connection.liveCallCount += 1
     }
 
     func end() {
         hasEnded = true
-        (plainRequest, reservation) = (nil, nil)
+        plainRequest = nil
         // The closures may retain the call.
         (messageHandler, inputEndHandler, endHandler, writableHandler) = (nil, nil, nil, nil)
         onSent.take()?()
@@ -137,9 +136,8 @@ package final class GRPCCall {
         set { connection.responderState = newValue }
     }
 
-    /// False from the time unsent bytes exceed the high watermark until they fall to the low one, and while the budget pauses
-    /// streams.
-    package var isWritable: Bool { !isFull && connection.mayStream(self) }
+    /// False from the time unsent bytes exceed the high watermark until they fall to the low one.
+    package var isWritable: Bool { !isFull }
 
     /// Stops the delivery of messages until a matching `resumeInput`. Flow control then stops the client.
     package func pauseInput() { inputPauses += 1 }
@@ -155,41 +153,16 @@ package final class GRPCCall {
         }
     }
 
-    /// Charges the request that the responder keeps until the call ends.
-    package func chargeRequest(bytes: Int) {
-        // A small request that waits for a lock is no backlog.
-        guard bytes > GRPCLimits.smallRequestBytes else { return chargeState(bytes) }
-        requestBytes += bytes
-        connection.updateCharge(of: self)
-    }
-
-    /// Charges state that the responder keeps for this call; negative to release. The end of the call releases the rest.
-    package func chargeState(_ bytes: Int) {
-        if hasEnded { return }
-        charged.state += bytes
-        connection.account.addState(bytes)
-    }
-
-    /// Admission control for a request whose response may be large. Calls `serve` now, or once the client has read enough earlier
-    /// responses.
-    ///
-    /// - Parameter callClass: The call waits only for calls of this class.
-    package func whenAdmitted(for message: ByteBuffer, _ callClass: CallClass, _ serve: @escaping (ByteBuffer) -> Void) {
-        connection.admit(self, message, callClass, serve)
-    }
-
     // Request metadata. All other fields are discarded.
     package var token: String? { headers.token }
     package var hasLeader: String? { headers.hasLeader }
     package var authorization: String? { headers.authorization }
     package var clientAPIVersion: String? { headers.clientAPIVersion }
 
-    package var account: MemoryAccount { connection.account }
-
-    package func send(_ message: ByteBuffer) { connection.send(message, isFramed: false, for: self) }
-
-    /// Sends a message that already starts with the five-byte gRPC length prefix.
-    package func send(framed message: ByteBuffer) { connection.send(message, isFramed: true, for: self) }
+    /// Sends one message.
+    package func send(_ message: ByteBuffer, followedBy rest: [OutputPiece] = []) {
+        connection.send(message, followedBy: rest, for: self)
+    }
 
     /// Sends the only response message and finishes with status OK.
     package func respond(_ message: ByteBuffer) { connection.sendUnaryResponse(self, message) }

@@ -2,7 +2,7 @@ import HTTPTransport
 import NIOCore
 
 /// The request and the unread response of one call of `GRPCClient`. Confined to the event loop.
-final class GRPCClientCall {
+package final class GRPCClientCall {
     /// Nil once the call has ended.
     weak var connection: GRPCClientConnection?
     let fields: [PlainField]
@@ -14,7 +14,7 @@ final class GRPCClientCall {
     private var outcome: Result<Void, any Error>?
     private var reader: EventLoopPromise<[[UInt8]]?>?
 
-    init(_ url: HTTPURL, _ metadata: HTTPClientHeaders, _ messages: [[UInt8]], halfCloses: Bool, maxMessageBytes: Int) {
+    package init(_ url: HTTPURL, _ metadata: HTTPClientHeaders, _ messages: [[UInt8]], halfCloses: Bool, maxMessageBytes: Int) {
         (self.halfCloses, self.maxMessageBytes) = (halfCloses, maxMessageBytes)
         let head: [PlainField] = [
             (":method", "POST"), (":scheme", url.isEncrypted ? "https" : "http"), (":authority", url.hostHeader),
@@ -31,7 +31,7 @@ final class GRPCClientCall {
     var wantsInput: Bool { reader != nil || received.readableBytes < 64 << 10 }
 
     /// Returns the response messages that have arrived, at least one, or nil after the status OK.
-    func nextMessages(on loop: any EventLoop) -> EventLoopFuture<[[UInt8]]?> {
+    package func nextMessages(on loop: any EventLoop) -> EventLoopFuture<[[UInt8]]?> {
         let promise = loop.makePromise(of: [[UInt8]]?.self)
         reader = promise
         deliver()

@@ -3,10 +3,10 @@ import NIOCore
 
 /// An HTTP/2 connection of `GRPCClient`, with prior knowledge. It carries one call at a time, so it needs no scheduling of
 /// streams, and closing it cancels that call. Confined to the event loop.
-final class GRPCClientConnection: ChannelDuplexHandler {
-    typealias InboundIn = ByteBuffer
-    typealias OutboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
+package final class GRPCClientConnection: ChannelDuplexHandler {
+    package typealias InboundIn = ByteBuffer
+    package typealias OutboundIn = ByteBuffer
+    package typealias OutboundOut = ByteBuffer
     private typealias Failure = GRPCClient.Failure
 
     /// HTTP/2's initial values (RFC 9113 §6.5.2).
@@ -41,7 +41,7 @@ final class GRPCClientConnection: ChannelDuplexHandler {
     var isOpen: Bool { context != nil }
     var isIdle: Bool { isOpen && call == nil }
 
-    init(to server: HTTPURL) {
+    package init(to server: HTTPURL) {
         self.server = server
         decoder.maxListBytes = Self.maxHeaderBytes
         output.writeString("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
@@ -51,9 +51,9 @@ final class GRPCClientConnection: ChannelDuplexHandler {
         writeWindowUpdate(Self.receiveWindow, stream: 0)
     }
 
-    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
 
-    func begin(_ call: GRPCClientCall, until deadline: NIODeadline) {
+    package func begin(_ call: GRPCClientCall, until deadline: NIODeadline) {
         (self.call, call.connection) = (call, self)
         scheduleClose(at: deadline)
         send()
@@ -122,13 +122,13 @@ final class GRPCClientConnection: ChannelDuplexHandler {
 
     // MARK: Receiving
 
-    func read(context: ChannelHandlerContext) { readIfWanted() }
+    package func read(context: ChannelHandlerContext) { readIfWanted() }
 
     func readIfWanted() {
         if call?.wantsInput ?? true { context?.read() }
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard isOpen else { return }
         input.writeImmutableBuffer(unwrapInboundIn(data))
         do {
@@ -145,9 +145,9 @@ final class GRPCClientConnection: ChannelDuplexHandler {
         }
     }
 
-    func channelInactive(context: ChannelHandlerContext) { handleLoss(.closedEarly(headReceived: state == .inBody)) }
+    package func channelInactive(context: ChannelHandlerContext) { handleLoss(.closedEarly(headReceived: state == .inBody)) }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
         handleLoss(HTTPClientError(reading: error, headReceived: state == .inBody))
     }
 

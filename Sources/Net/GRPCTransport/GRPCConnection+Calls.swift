@@ -14,8 +14,9 @@ extension GRPCConnection {
             return fail(.compression)
         }
         let isEndOfStream = flags & FrameFlag.endStream != 0
-        // A few bytes of HPACK can stand for a large header list.
-        guard countOverheadFrame(times: requestHeaders.bytes / GRPCLimits.headerBytesPerOverheadFrame) else { return }
+        // A few bytes of HPACK can stand for a large header list. A long token, literal or in the table, is no such trick.
+        let repeatedBytes = max(0, requestHeaders.bytes - 2 * block.readableBytes - GRPCLimits.headerBytesPerOverheadFrame)
+        guard countOverheadFrame(times: repeatedBytes / GRPCLimits.headerBytesPerOverheadFrame) else { return }
         guard stream > lastStream else {
             guard let call = calls[stream] else { return }
             guard isEndOfStream, call.input == .open else { return reset(call, .protocolError) }
@@ -31,12 +32,9 @@ extension GRPCConnection {
             return beginPlainRequest(stream, requestHeaders, headerDecoder.fields, isEndOfStream: isEndOfStream, for: listener)
         }
         if let (http, status, text) = rejection(of: requestHeaders) { return reject(stream, isEndOfStream, http, status, text) }
-        guard account.mayBuffer(0) else { return reject(stream, isEndOfStream, 200, 8, Self.exhaustedMessage) }
-
-        let call = GRPCCall(id: stream, headers: requestHeaders, sendWindow: initialStreamWindow, connection: self)
-        calls[stream] = call
-        latestCall = call
-        call.chargeState(GRPCLimits.callOverheadBytes + requestHeaders.keptBytes)
+        guard let call = admit(stream, requestHeaders, bytes: GRPCLimits.callOverheadBytes + 2 * requestHeaders.keptBytes) else {
+            return
+        }
         if let timeout = requestHeaders.timeout {
             let deadline = NIODeadline.now() + .nanoseconds(min(timeout, 1 << 60))
             call.deadline = deadline
@@ -46,8 +44,6 @@ extension GRPCConnection {
         server.responder.begin(call)
         if isEndOfStream, !call.isClosed { endInput(of: call) }
     }
-
-    static let exhaustedMessage = "etcdserver: too many requests"
 
     /// The responses of grpc-go to requests that are not valid gRPC calls.
     private func rejection(of requestHeaders: RequestHeaders) -> (http: Int, status: Int, text: String)? {
@@ -67,44 +63,55 @@ extension GRPCConnection {
 
     // MARK: Admission
 
-    func admit(_ call: GRPCCall, _ message: ByteBuffer, _ callClass: CallClass, _ serve: @escaping (ByteBuffer) -> Void) {
-        guard !call.isClosed else { return }
-        let index = callClass.rawValue
-        if limiters[index].hasCapacity(in: server.budget), limiters[index].waiting.isEmpty {
-            limiters[index].begin()
-            call.limiterIndex = index
-            return serve(message)
+    /// Returns nil if the stream is beyond its caller's share, and has been refused.
+    func admit(_ stream: UInt32, _ headers: RequestHeaders, bytes: Int) -> GRPCCall? {
+        let call = GRPCCall(id: stream, headers: headers, sendWindow: initialStreamWindow, connection: self)
+        let user = server.responder.knownUser(of: call)
+        call.account.identify(as: user)
+        if user != nil { account.identify(as: user) }
+        guard call.account.reserve(.call, bytes) else {
+            server.budget.recordEviction()
+            writeReset(stream, .refusedStream)
+            return nil
         }
-        guard account.mayBuffer(0) else { return abort(call, 8, Self.exhaustedMessage) }
-        // Copy the message, because a slice would keep the whole read buffer allocated.
-        call.queuedMessage = ByteBuffer(bytes: message.readableBytesView)
-        limiters[index].waiting.append(CallLimiter.QueuedCall(call: call, serve: serve))
+        calls[stream] = call
+        latestCall = call
+        return call
     }
 
-    /// Serves queued calls while their limiter has capacity. Must not be called from within the responder.
-    func admitQueuedCalls() {
-        for index in limiters.indices {
-            while !isClosing, limiters[index].hasCapacity(in: server.budget), let next = limiters[index].waiting.popFirst() {
-                if next.call.isClosed { continue }
-                let message = next.call.queuedMessage
-                next.call.queuedMessage = ByteBuffer()
-                limiters[index].begin()
-                next.call.limiterIndex = index
-                next.serve(message)
-            }
+    /// Whether the message at the start of `data` may be received and delivered. If not, flow control holds back its rest.
+    private func admitMessage(in data: ByteBuffer, length: Int, isCompressed: Bool, for call: GRPCCall) -> Bool {
+        var bytes = length
+        if data.readableBytes < 5 + length {
+            // A client that only announces a message holds nothing.
+            if data.readableBytes < server.firstWindow / 2 { return true }
+        } else if isCompressed {
+            // gzip ends with the original size.
+            let size = data.getInteger(at: data.readerIndex + 1 + length, endianness: .little, as: UInt32.self) ?? 0
+            bytes = max(length, min(Int(size), server.limits.maxMessageBytes))
+        } else if !call.isUnary {
+            return true
         }
+        return bytes <= GRPCLimits.smallRequestBytes
+            || call.account.reserve(.request, bytes * MemoryAccount.requestCopies) { [self] in resumeInput(of: call) }
+    }
+
+    /// Ends a call for its memory, with an error after which etcd's clients resume a watch.
+    func evict(_ call: GRPCCall) {
+        if call.isClosed { return }
+        server.budget.recordEviction()
+        guard call.hasDeliveredMessage else { return reset(call, .refusedStream) }
+        abort(call, 14, "etcdserver: request timed out")
     }
 
     // MARK: Messages
 
     func handleCallData(_ content: ByteBuffer, of header: FrameHeader, for call: GRPCCall) {
         guard call.input == .open else { return reset(call, .streamClosed) }
-        call.receivedBytes += header.length
+        call.receiveWindow -= header.length
+        if call.receiveWindow < -GRPCLimits.streamWindow { return reset(call, .flowControl) }
         // Sending does not make up for not reading.
-        if sendableCalls.isEmpty { account.recordTransfer(content.readableBytes) }
-        if call.unsentBytes == 0 { call.pace.transferredBytes += content.readableBytes }
-        if call.unsentBytes == 0 { call.reservation?.pace.transferredBytes += content.readableBytes }
-        if call.receivedBytes > GRPCLimits.streamWindow { return reset(call, .flowControl) }
+        if call.unsentBytes == 0, call.plainRequest == nil { call.account.recordTransfer(content.readableBytes) }
         let isEndOfStream = header.has(FrameFlag.endStream)
         // Set before the responder receives the last message, because it may finish the call at once.
         if isEndOfStream { call.input = .ended }
@@ -113,14 +120,16 @@ extension GRPCConnection {
         if isEndOfStream { endInput(of: call) } else { replenishWindow(call) }
     }
 
-    /// Sends WINDOW_UPDATE once half of the stream's window is used, unless the client leaves the call's responses unread.
+    /// Lets the client send the rest of an admitted message, and otherwise no more than the first window.
     func replenishWindow(_ call: GRPCCall) {
-        guard call.receivedBytes >= GRPCLimits.streamWindow / 2, call.input == .open, !call.isFull, !call.hasUndelivered else {
-            return
-        }
-        if call.plainRequest?.wantsInput == false || call.reservation?.isWaiting == true { return }
-        writeWindowUpdate(call.id, call.receivedBytes)
-        call.receivedBytes = 0
+        guard call.input == .open, !call.isFull, !call.hasUndelivered, !call.account.isWaiting(for: .request) else { return }
+        if call.plainRequest?.wantsInput == false || call.hasWholeRequest { return }
+        let admitted = call.account[.request] / MemoryAccount.requestCopies
+        let bytes = call.plainRequest == nil ? 5 + admitted : min(admitted, GRPCLimits.streamWindow)
+        let window = max(server.firstWindow, bytes) - call.partial.readableBytes
+        guard 2 * call.receiveWindow <= window, call.receiveWindow < window else { return }
+        writeWindowUpdate(call.id, window - call.receiveWindow)
+        call.receiveWindow = window
     }
 
     /// Delivers whole messages as long as the client reads its responses; the rest stays in `partial`, within the call's window.
@@ -133,17 +142,16 @@ extension GRPCConnection {
             call.partial = ByteBuffer()
         }
         call.hasUndelivered = false
-        while let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self) {
+        while !call.hasWholeRequest, let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self)
+        {
             if let (status, text) = rejection(ofMessageFlag: flag, for: call) { return abort(call, status, text) }
             let maxBytes = server.limits.maxMessageBytes
             guard length <= maxBytes else {
                 return abort(call, 8, "grpc: received message larger than max (\(length) vs. \(maxBytes))")
             }
-            guard let wire = data.getSlice(at: data.readerIndex + 5, length: Int(length)) else {
-                reserveMessageMemory(bytes: Int(length), for: call)
-                break
-            }
-            guard let onMessage = call.onMessage, call.inputPauses == 0, call.unsentBytes == 0 || call.isWritable,
+            let isAdmitted = admitMessage(in: data, length: Int(length), isCompressed: flag != 0, for: call)
+            guard let wire = data.getSlice(at: data.readerIndex + 5, length: Int(length)) else { break }
+            guard isAdmitted, let onMessage = call.onMessage, call.inputPauses == 0, call.unsentBytes == 0 || call.isWritable,
                 flag != 0 || mayDeliverMessage(of: call), let message = flag == 0 ? wire : decompress(wire, for: call)
             else {
                 if call.isClosed { return }
@@ -152,31 +160,20 @@ extension GRPCConnection {
             }
             data.moveReaderIndex(forwardBy: 5 + Int(length))
             server.receivedBytes &+= UInt64(message.readableBytes)
-            // A stream may never end, so only a unary call keeps the reservation of its request.
-            if call.input == .open, call.unsentBytes == 0 { call.reservation = nil }
+            // A stream's handler charges what it keeps.
+            if !call.isUnary { call.account.release(.request) }
             call.hasDeliveredMessage = true
             onMessage(message)
             if call.isClosed { return }
         }
-        if data.readableBytes > 0 {
+        if data.readableBytes > 0, !call.hasWholeRequest {
             // The rest of a read buffer, or of a long message, would keep all of that allocated.
             call.partial = isCopied && data.readerIndex == 0 ? data : ByteBuffer(bytes: data.readableBytesView)
         } else if !isCopied {
             return
         }
-        updateCharge(of: call)
-        if data.readableBytes > 0, !account.mayBuffer(0) { abort(call, 8, Self.exhaustedMessage) }
-    }
-
-    /// While memory is short, flow control holds back the rest of a large message until its turn.
-    private func reserveMessageMemory(bytes: Int, for call: GRPCCall) {
-        guard bytes > GRPCLimits.streamWindow, call.reservation == nil, server.budget.isHalfUsed else { return }
-        let address = ClientAddress.text(remoteAddress)
-        call.reservation = MemoryReservation(in: server.budget, for: .forRequestBody(bytes: bytes), address: address)
-        _ = call.reservation?.grow(to: bytes) { [self] in
-            replenishWindow(call)
-            flushSoon()
-        }
+        let bytes = call.partial.allocatedBytes + (call.inflater?.allocatedBytes ?? 0)
+        if !call.account.charge(.input, max(0, bytes - call.account[.request])) { evict(call) }
     }
 
     /// Delivers the messages that had to wait.
@@ -210,7 +207,7 @@ extension GRPCConnection {
     /// would otherwise keep the call's watches forever.
     func abort(_ call: GRPCCall, _ status: Int, _ message: String) {
         // Trailers cannot follow a partly sent message.
-        if call.unsentBytes > 0 { writeReset(call.id, .enhanceYourCalm) } else { writeStatus(of: call, status, message) }
+        if call.unsentBytes > 0 { writeReset(call.id, .internalError) } else { writeStatus(of: call, status, message) }
         cancel(call)
     }
 
@@ -228,14 +225,8 @@ extension GRPCConnection {
         calls[call.id] = nil
         if latestCall === call { latestCall = nil }
         if call.deadline != nil { callsWithDeadline -= 1 }
-        account.addBuffered(-call.charged.buffered)
-        account.addState(-call.charged.state)
-        (call.charged, call.unsentBytes) = ((0, 0), 0)
-        if let index = call.limiterIndex {
-            limiters[index].end(sent: call.responseBytes)
-            if !limiters[index].waiting.isEmpty { flushSoon() }
-        }
-        (call.partial, call.queuedMessage, call.queue) = (ByteBuffer(), ByteBuffer(), SendQueue())
+        call.account.close()
+        (call.partial, call.queue, call.unsentBytes) = (ByteBuffer(), SendQueue(), 0)
         call.inflater = nil
         call.end()
         if isDraining, calls.isEmpty { flushSoon() }

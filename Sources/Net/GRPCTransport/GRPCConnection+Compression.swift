@@ -34,8 +34,9 @@ extension GRPCConnection {
                 awaitTurn()
                 return nil
             }
-            if account.mayBuffer(inflated.readableBytes) { return inflated }
-            abort(call, 8, Self.exhaustedMessage)
+            // The size by which it was admitted may have been false.
+            if call.account.charge(.request, inflated.readableBytes * MemoryAccount.requestCopies) { return inflated }
+            evict(call)
         } catch {
             switch error {
             case .tooLarge: abort(call, 8, "grpc: received message after decompression larger than max \(maxBytes)")

@@ -121,7 +121,8 @@ extension GRPCConnection {
     private func handleReset(_ header: FrameHeader, _ payload: ByteBuffer) {
         guard header.stream != 0, header.stream <= lastStream else { return fail(.protocolError) }
         guard payload.readableBytes == 4 else { return fail(.frameSize) }
-        guard countOverheadFrame() else { return }
+        // Only a stream that is reset at once is a "rapid reset" (CVE-2023-44487). A client may cancel any number of others.
+        guard header.stream <= settled.stream || countOverheadFrame() else { return }
         if let call = calls[header.stream] { cancel(call) }
     }
 
@@ -179,7 +180,7 @@ extension GRPCConnection {
         write { out in
             out.writeFrameHeader(18, FrameType.settings)
             out.writeMultipleIntegers(FrameSetting.maxConcurrentStreams, UInt32(server.limits.maxCalls))
-            out.writeMultipleIntegers(FrameSetting.initialWindowSize, UInt32(GRPCLimits.streamWindow))
+            out.writeMultipleIntegers(FrameSetting.initialWindowSize, UInt32(server.firstWindow))
             out.writeMultipleIntegers(FrameSetting.maxHeaderListSize, UInt32(server.limits.maxHeaderListBytes))
         }
         writeWindowUpdate(0, GRPCLimits.connectionWindow - 65_535)

@@ -14,10 +14,9 @@ extension GRPCConnection {
         return body(&bytes)
     }
 
-    func send(_ message: ByteBuffer, isFramed: Bool, for call: GRPCCall) {
+    func send(_ message: ByteBuffer, followedBy rest: [OutputPiece] = [], for call: GRPCCall) {
         guard !call.isClosed, call.pendingStatus == nil, !isClosing else { return }
-        let count = message.readableBytes + (isFramed ? 0 : 5)
-        call.responseBytes += count
+        let count = rest.reduce(5 + message.readableBytes) { $0 + $1.bytes.readableBytes }
         server.sentBytes &+= UInt64(clamping: count - 5)
         writeResponseHeaders(of: call)
         if call.unsentBytes == 0, isSocketWritable, count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow),
@@ -25,22 +24,24 @@ extension GRPCConnection {
         {
             sendWindow -= count
             call.sendWindow -= count
-            account.recordTransfer(count)
             sentFrames += 1
             write { out in
                 out.writeFrameHeader(count, FrameType.data, 0, call.id)
-                if !isFramed { out.writeMessagePrefix(message.readableBytes) }
+                out.writeMessagePrefix(count - 5)
                 out.writeImmutableBuffer(message)
+                for piece in rest { out.writeImmutableBuffer(piece.bytes) }
             }
         } else {
-            if !isFramed {
-                var prefix = ByteBufferAllocator().buffer(capacity: 5)
-                prefix.writeMessagePrefix(message.readableBytes)
-                call.queue.append(prefix)
-            }
+            let wasIdle = call.unsentBytes == 0
+            var prefix = ByteBufferAllocator().buffer(capacity: 5)
+            prefix.writeMessagePrefix(count - 5)
+            call.queue.append(prefix)
             call.queue.append(message)
+            for piece in rest { call.queue.append(piece.bytes, hold: piece.hold) }
+            // An acknowledgement takes the place of its request, and is never withheld.
+            let isPaid = wasIdle && message.readableBytes <= GRPCLimits.smallRequestBytes
+            guard call.account.charge(.output, call.queue.allocatedBytes) || isPaid else { return evict(call) }
             call.unsentBytes += count
-            updateCharge(of: call)
             if call.unsentBytes > GRPCLimits.writeHighWatermark { call.isFull = true }
             scheduleSending(for: call)
         }
@@ -55,7 +56,7 @@ extension GRPCConnection {
             call.unsentBytes == 0, headerWriter.isFullyIndexed, isSocketWritable,
             count <= min(GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow), out.readableBytes < GRPCLimits.writeBytes
         else {
-            send(message, isFramed: false, for: call)
+            send(message, for: call)
             return finish(call, 0, "")
         }
         let id = call.id
@@ -72,10 +73,8 @@ extension GRPCConnection {
             }
         }
         call.hasSentHeaders = true
-        call.responseBytes += count
         server.sentBytes &+= UInt64(count - 5)
         sendWindow -= count
-        account.recordTransfer(count)
         sentFrames += 3
         remove(call)
         flushSoon()
@@ -104,7 +103,7 @@ extension GRPCConnection {
         while sendWindow > 0, out.readableBytes < maxBytes, let call = sendableCalls.popFirst() {
             call.isQueuedForSending = false
             if call.isClosed { continue }
-            let count = min(call.unsentBytes, GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow)
+            let count = min(call.unsentBytes, maxBytes, GRPCLimits.maxFrameBytes, sendWindow, call.sendWindow)
             if count > 0 { writeData(of: call, count) }
             if call.plainRequest != nil { newlyWritable.append(call) }
             if call.isFull, call.unsentBytes <= GRPCLimits.writeLowWatermark {
@@ -127,11 +126,11 @@ extension GRPCConnection {
         sendWindow -= count
         call.sendWindow -= count
         call.unsentBytes -= count
-        call.pace.transferredBytes += count
-        call.reservation?.pace.transferredBytes += count
-        account.recordTransfer(count)
         write { call.queue.move(count, to: &$0) }
-        updateCharge(of: call)
+        // The listener accounts for a plain HTTP response.
+        guard call.plainRequest == nil else { return }
+        call.account.recordTransfer(count)
+        call.account.charge(.output, call.queue.allocatedBytes)
     }
 
     // MARK: Headers and trailers

@@ -6,7 +6,7 @@ import NIOCore
 /// A call has no channel, task or timer of its own: a unary call costs one header decode, one object and its share of a write.
 /// `+Frames` parses input, `+Calls` manages calls and `+Sending` writes output. The responder is called only while the
 /// connection's state is consistent. Confined to the event loop.
-final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
+final class GRPCConnection: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -44,12 +44,10 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     var lastProcessedStream: UInt32 = 0
     /// Includes cancelled calls that the responder still holds.
     var liveCallCount = 0
-    /// Indexed by the raw value of `CallClass`.
-    var limiters = CallClass.allCases.map(CallLimiter.init)
     var callsWithDeadline = 0
     var hasPlainRequest = false
-    /// False only if no call has a reservation.
-    var hasReservations = false
+    /// The streams after this one were opened within the last 100 ms.
+    private(set) var settled = (stream: UInt32(0), time: NIODeadline.distantPast)
     /// Plain HTTP requests since the last flush.
     var burstRequests = 0
 
@@ -59,11 +57,11 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     /// Flow-control windows for sending: that of the connection, and the initial one of a new stream.
     var sendWindow = 65_535
     var initialStreamWindow = 65_535
+    let memory: ConnectionMemory
+    /// For the connection's own buffers, as opposed to those of its calls.
     let account: MemoryAccount
-    /// The part of the account for the connection's own buffers, as opposed to those of its calls.
-    private var chargedBytes = 0
-    /// Calls that the memory budget has paused.
-    private var throttled: [GRPCCall] = []
+    /// The last write, if it has filled the socket.
+    private var blockedBytes = 0 { didSet { server.blockedBytes += blockedBytes - oldValue } }
     /// Calls with unsent bytes and an open window.
     var sendableCalls = CircularBuffer<GRPCCall>()
     /// Calls that have become writable and have not been notified yet.
@@ -90,10 +88,11 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     /// Time allowed for sending the last bytes of a closing connection.
     private static let closeTimeoutSeconds = 5
 
-    init(server: GRPCServer, socket: AcceptedSocket) {
+    init(server: GRPCServer, socket: AcceptedSocket, channel: any Channel) {
         self.server = server
         self.socket = socket
-        account = MemoryAccount(budget: server.budget)
+        memory = ConnectionMemory(server.budget, of: channel, commonName: socket.commonName)
+        account = MemoryAccount(memory)
         headerDecoder.maxListBytes = server.limits.maxHeaderListBytes
     }
 
@@ -104,9 +103,6 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         remoteAddress = context.remoteAddress
-        account.register(self)
-        socket.streamAccounts.carrier = account
-        if !socket.commonName.isEmpty { account.markAuthenticated() }
         // Fails for a Unix domain socket.
         try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
         isSocketWritable = isServing
@@ -123,7 +119,9 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
         if isClosing { return }
         silentSeconds = 0
         var buffer = unwrapInboundIn(data)
+        if isSocketWritable { account.recordTransfer(buffer.readableBytes) }
         if input.readableBytes == 0 { input = buffer } else { withInput { $0.writeBuffer(&buffer) } }
+        if case let now = server.loop.now, now > settled.time + .milliseconds(100) { settled = (lastStream, now) }
         isReading = true
         readFrames()
         // Release the read buffer.
@@ -160,7 +158,7 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     /// may never be writable at a tick.
     func updateWritability() {
         isSocketWritable = isServing && context?.channel.isWritable ?? false
-        if isSocketWritable { stalledSince = nil }
+        if isSocketWritable { (stalledSince, blockedBytes) = (nil, 0) }
         if isSocketWritable, !isFlushing { flushSoon() }
     }
 
@@ -175,76 +173,36 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
         isClosing = true
         server.remove(self)
         for call in Array(calls.values) { cancel(call) }
-        for index in limiters.indices { limiters[index].waiting.removeAll() }
         latestCall = nil
         sendableCalls.removeAll()
         waitingCalls.removeAll()
-        (newlyWritable, throttled) = ([], [])
+        (newlyWritable, blockedBytes) = ([], 0)
         (input, out, partialHeaderBlock) = (ByteBuffer(), ByteBuffer(), nil)
         account.close()
     }
 
     // MARK: Memory
 
-    var isWaitingForClient: Bool {
-        isServing
-            && (!isSocketWritable || input.readableBytes > 0 || partialHeaderBlock != nil
-                || calls.values.contains { $0.unsentBytes > 0 || $0.isAwaitingRestOfMessage })
-    }
-
-    var delaysOthers: Bool { calls.values.contains { $0.reservation?.delaysOthers == true } }
-
-    func closeImmediately() { socket.close() }
-
-    /// A client could otherwise keep a reservation on one stream for ever, while it makes progress on another.
-    private func revokeStalledReservations() {
-        guard hasReservations else { return }
-        let holders = calls.values.filter { $0.reservation != nil }
-        hasReservations = !holders.isEmpty
-        for call in holders {
-            // A call that waits for its turn on the socket is not to blame.
-            let isBlocking = !call.isQueuedForSending && call.reservation?.delaysOthers == true
-            let isTransferring = call.unsentBytes > 0 || call.isAwaitingRestOfMessage
-            let isStalled = call.pace.isStalled(isWaitingForClient: isBlocking)
-            guard isStalled || call.reservation?.isTooSlow(isWaitingForClient: isTransferring) == true else { continue }
-            call.reservation = nil
-            if isTransferring { abort(call, 8, Self.exhaustedMessage) }
-        }
-    }
-
-    /// Brings the account up to date with the buffers of a call.
-    func updateCharge(of call: GRPCCall) {
-        // The listener charges the buffers of a plain HTTP request.
-        if call.isClosed || call.plainRequest != nil { return }
-        let inputBytes = call.partial.allocatedBytes + (call.inflater?.allocatedBytes ?? 0)
-        let bytes = inputBytes + call.requestBytes + server.budget.cappedCharge(call.queue.allocatedBytes)
-        account.addBuffered(bytes - call.charged.buffered)
-        call.charged.buffered = bytes
-    }
-
-    /// The same for a partial frame, a partial header block, and frames that the socket has not accepted.
+    /// Charges a partial frame, a partial header block, and frames that the socket has not accepted.
     private func updateCharge() {
-        let inChannel = isSocketWritable || !isServing ? 0 : GRPCLimits.writeBytes
-        let bytes = input.storageCapacity + (partialHeaderBlock?.block.storageCapacity ?? 0) + out.storageCapacity + inChannel
-        account.addBuffered(bytes - chargedBytes)
-        chargedBytes = bytes
+        let bytes = input.readableBytes + (partialHeaderBlock?.block.storageCapacity ?? 0) + out.readableBytes + blockedBytes
+        // Any client needs a frame in each direction.
+        if !account.charge(.input, bytes), bytes - blockedBytes > 2 * GRPCLimits.maxFrameBytes { evict() }
     }
 
-    /// False while the budget pauses this connection's streams. The call's `onWritable` then fires later.
-    func mayStream(_ call: GRPCCall) -> Bool {
-        if account.mayStream { return true }
-        if call.isThrottled || call.isClosed { return false }
-        call.isThrottled = true
-        throttled.append(call)
-        if throttled.count == 1 { server.budget.retryLater { [weak self] in self?.retryThrottled() } }
-        return false
+    private func evict() {
+        server.budget.recordEviction()
+        socket.close()
     }
 
-    private func retryThrottled() {
-        let calls = throttled
-        throttled = []
-        for call in calls { call.isThrottled = false }
-        resume(calls)
+    private func evictStalledCalls() {
+        guard isServing else { return }
+        // The listener judges a plain HTTP request.
+        let stalled = calls.values.filter {
+            $0.plainRequest == nil && $0.account.blocksOthers(isWaitingForClient: $0.isWaitingForClient)
+        }
+        for call in stalled { evict(call) }
+        if account.blocksOthers(isWaitingForClient: account[.input] > 0) { evict() }
     }
 
     // MARK: Writing
@@ -267,7 +225,6 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
             context.read()
         }
         notifyNewlyWritable()
-        admitQueuedCalls()
         updateCharge()
         if isDraining, !isClosing, calls.isEmpty, out.readableBytes == 0 {
             isClosing = true
@@ -280,14 +237,18 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
         guard !isFlushing, !isClosing, let context else { return }
         isFlushing = true
         var remainingBytes = GRPCLimits.maxBytesPerTick
-        let maxBytes = socket.isEncrypted ? GRPCLimits.tlsWriteBytes : GRPCLimits.writeBytes
+        let isShort = server.blockedBytes > server.budget.maxBytes / 16
+        let maxBytes =
+            isShort ? GRPCLimits.shortWriteBytes : socket.isEncrypted ? GRPCLimits.tlsWriteBytes : GRPCLimits.writeBytes
         while isSocketWritable {
             fillOutput(until: maxBytes)
             if out.readableBytes == 0 { break }
             remainingBytes -= out.readableBytes
             let written = out
             out = ByteBuffer()
-            context.writeAndFlush(wrapOutboundOut(written), promise: nil)
+            account.recordTransfer(written.readableBytes)
+            context.writeAndFlush(wrapOutboundOut(isShort ? ByteBuffer(bytes: written.readableBytesView) : written), promise: nil)
+            if !isSocketWritable, !isClosing { blockedBytes = isShort ? written.readableBytes : written.storageCapacity }
             server.recycleBuffer(written)
             if remainingBytes <= 0 {
                 flushSoon()
@@ -385,7 +346,7 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
         } else {
             stalledSince = server.second
         }
-        revokeStalledReservations()
+        evictStalledCalls()
         releaseCancelledCalls()
         keepAlive()
     }
@@ -394,9 +355,6 @@ final class GRPCConnection: ChannelDuplexHandler, MemoryOwner {
     private func releaseCancelledCalls() {
         if sendableCalls.contains(where: \.isClosed) { sendableCalls.removeAll(where: \.isClosed) }
         if waitingCalls.contains(where: \.isClosed) { waitingCalls.removeAll(where: \.isClosed) }
-        for index in limiters.indices where limiters[index].waiting.contains(where: \.call.isClosed) {
-            limiters[index].waiting.removeAll(where: \.call.isClosed)
-        }
     }
 
     /// Detects a hung client with PINGs. Its kernel keeps TCP alive, so it would otherwise keep its connection, watches and

@@ -8,7 +8,7 @@ package struct GRPCLimits: Sendable {
     package var maxHeaderListBytes = 64 << 10
     /// Time a client may go without reading any pending byte before it is closed.
     package var writeTimeoutSeconds = 60
-    /// Limit per second on frames that do no useful work (PING, SETTINGS, RST_STREAM), plus four for each frame sent.
+    /// Limit per second on frames that do no useful work (PING, SETTINGS, the reset of a new stream), plus four for each frame sent.
     package var maxOverheadFrames = 2_000
     /// Idle time after which a client is sent a PING (`--grpc-keepalive-interval`); 0 disables it.
     package var keepAliveSeconds = 7200
@@ -19,8 +19,10 @@ package struct GRPCLimits: Sendable {
 
     package init() {}
 
-    /// Receive windows per stream and per connection. WINDOW_UPDATE is sent only when half of a window is used.
+    /// The receive window of an admitted plain HTTP body. A client may also exceed any stream's window by this much, since it may
+    /// send before it knows the SETTINGS.
     static let streamWindow = 256 << 10
+    /// The receive window of a connection. It is always reopened, or waiting calls would block the admitted ones.
     static let connectionWindow = 1 << 20
     /// SETTINGS_MAX_FRAME_SIZE, at the smallest value that HTTP/2 allows.
     static let maxFrameBytes = 16 << 10
@@ -28,13 +30,16 @@ package struct GRPCLimits: Sendable {
     static let writeHighWatermark = 64 << 10
     static let writeLowWatermark = 16 << 10
     /// The approximate memory of an open call and its responder's objects, without its headers.
-    static let callOverheadBytes = 768
-    /// A request in service counts as state up to this size, and as backlog above it.
-    static let smallRequestBytes = 4 << 10
+    static let callOverheadBytes = 2 << 10
+    static let plainRequestOverheadBytes = 3 << 10
+    /// A request up to this size is part of that.
+    static let smallRequestBytes = 384
     /// Bytes per socket write. It is smaller for TLS, because NIOSSL keeps a buffer as large as its largest write.
     static let writeBytes = 64 << 10
     static let tlsWriteBytes = 24 << 10
-    /// A header list counts against `maxOverheadFrames` once for each multiple of this size.
+    /// Bytes per socket write while many sockets are full, each of which keeps its last write allocated.
+    static let shortWriteBytes = 4000
+    /// A header list that repeats indexed fields counts against `maxOverheadFrames` once for each multiple of this size.
     static let headerBytesPerOverheadFrame = 4 << 10
     /// Further plain HTTP requests that arrive together wait for their turn, as pipelined ones do.
     static let maxBurstRequests = 16

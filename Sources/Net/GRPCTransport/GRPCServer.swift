@@ -11,8 +11,10 @@ package final class GRPCServer {
     /// Message bytes since the start.
     package internal(set) var receivedBytes: UInt64 = 0
     package internal(set) var sentBytes: UInt64 = 0
-    /// Bytes buffered for clients: partial requests and unread responses.
-    package var bufferedBytes: Int { budget.bufferedBytes }
+    /// SETTINGS_INITIAL_WINDOW_SIZE: what a call may send before it is admitted. A larger message costs one more round trip.
+    var firstWindow: Int { budget.maxBytes < 128 << 20 ? 16 << 10 : budget.maxBytes < 256 << 20 ? 32 << 10 : 65_535 }
+    /// The writes that full sockets have not accepted.
+    var blockedBytes = 0
     package var connectionCount: Int { connections.count }
     /// While false, nothing is sent, not even SETTINGS, so that a client with several endpoints picks another member. A
     /// connection with a plain HTTP request, such as a health check, is exempt.
@@ -37,7 +39,7 @@ package final class GRPCServer {
     package init(
         responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true, budget: MemoryBudget? = nil
     ) {
-        self.budget = budget ?? MemoryBudget(loop: loop)
+        self.budget = budget ?? MemoryBudget()
         self.isServing = isServing
         self.responder = responder
         self.limits = limits
@@ -57,7 +59,7 @@ package final class GRPCServer {
 
     func adopt(_ channel: any Channel, _ socket: AcceptedSocket) throws {
         if timer == nil { startTimer() }
-        let connection = GRPCConnection(server: self, socket: socket)
+        let connection = GRPCConnection(server: self, socket: socket, channel: channel)
         connections[ObjectIdentifier(connection)] = connection
         do {
             try channel.pipeline.syncOperations.addHandler(connection)

@@ -9,15 +9,17 @@ struct SendQueue {
     /// Each buffer counts in full until its last byte is sent.
     private(set) var allocatedBytes = 0
 
-    private var buffers = Deque<(bytes: ByteBuffer, allocated: Int)>()
+    private var buffers = Deque<(bytes: ByteBuffer, allocated: Int, hold: OutputPiece.Hold?)>()
 
     private static let maxChunkBytes = 4 << 10
 
-    mutating func append(_ message: ByteBuffer) {
+    mutating func append(_ message: ByteBuffer, hold: OutputPiece.Hold? = nil) {
         if message.readableBytes == 0 { return }
+        if hold != nil { return buffers.append((message, 0, hold)) }
         let last = buffers.count - 1
-        guard last >= 0, buffers[last].bytes.writerIndex + message.readableBytes <= Self.maxChunkBytes else {
-            buffers.append((message, message.allocatedBytes))
+        guard last >= 0, buffers[last].hold == nil, buffers[last].bytes.writerIndex + message.readableBytes <= Self.maxChunkBytes
+        else {
+            buffers.append((message, message.allocatedBytes, nil))
             allocatedBytes += message.allocatedBytes
             return
         }

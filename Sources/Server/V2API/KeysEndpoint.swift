@@ -82,7 +82,7 @@ package final class KeysEndpoint {
         case .guest: user = nil
         case .user(let name):
             user = name
-            exchange.account.markAuthenticated()
+            exchange.account.identify(as: name)
         case .rejected: return reject(.unauthorized, on: exchange)
         }
         guard policy.allows(.keys(.v2), in: replica.authStore) else { return reject(.unauthorized, on: exchange) }
@@ -109,7 +109,7 @@ package final class KeysEndpoint {
                 respondWithOutcome(machines.read(path), at: path, index: status.keysIndex, status, timing, on: exchange)
             } else {
                 read(
-                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head, from: request.remoteAddress,
+                    path, recursive: recursive, quorum: quorum, isHead: request.verb == .head,
                     as: permission, timing,
                     on: exchange)
             }
@@ -184,7 +184,7 @@ package final class KeysEndpoint {
 
 extension KeysEndpoint {
     private func read(
-        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, from address: [UInt8], as permission: WatchPermission?,
+        _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, as permission: WatchPermission?,
         _ timing: RequestMetrics.Timing,
         on exchange: HTTPExchange
     ) {
@@ -201,7 +201,7 @@ extension KeysEndpoint {
                 return succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)
             }
         }
-        let encoder = ListingWriter(now: replica.status.v2Time, client: address)
+        let encoder = ListingWriter(now: replica.status.v2Time, client: exchange.account.turn)
         let accessVersion = replica.authVersion
         let token = replica.read(path, recursive: recursive, quorum: quorum, encoder: encoder) { [self] result in
             // A lagging member may have applied a permission change, and later writes, while the read waited.

@@ -19,9 +19,12 @@ package final class GRPCRouter: GRPCResponder {
 
     package init() {}
 
-    /// Per-connection cache of the client's address as a string.
+    /// What the calls of a connection usually have in common.
     private final class Client {
         let address: [UInt8]
+        /// The last token, and its user as of an `authVersion`.
+        var token: (text: String, bytes: [UInt8]) = ("", [])
+        var user: (name: [UInt8], version: UInt64)?
 
         init(_ address: [UInt8]) { self.address = address }
     }
@@ -39,31 +42,34 @@ package final class GRPCRouter: GRPCResponder {
         for call in queued.removeAll() { call.reject(.stopped) }
     }
 
+    package func knownUser(of call: GRPCCall) -> [UInt8]? {
+        guard let context = services?.context, context.publishHasUsers() else { return nil }
+        let (client, version) = (client(of: call), context.replica.authVersion)
+        if client.user?.version != version, !client.token.bytes.isEmpty {
+            client.user = context.gate.knownUser(of: client.token.bytes).map { ($0, version) }
+        }
+        return client.user?.name
+    }
+
     package func begin(_ call: GRPCCall) {
         guard let services else { return enqueue(call) }
         if latest?.path != call.path { latest = (call.path, services.methods[call.path]) }
         guard let method = latest?.method else { return call.reject(.unknownMethod(call.path)) }
         let caller = caller(of: call)
-        if !caller.token.isEmpty, !call.account.isAuthenticated {
-            // Otherwise the connection would count as anonymous while a large first request arrives.
-            let (authorizer, probe) = (services.context.authorizer, self.caller(of: call))
-            if !authorizer.needsVerification(probe) { try? authorizer.identify(probe) }
-        }
         call.onEnd = { caller.cancel() }
         switch method.handler {
         case .unary(let serve):
             call.onInputEnd = { call.reject(.noRequest) }
             // If the call has already ended, a handler set now would never be cleared.
             if call.isClosed { return }
-            call.onMessage = { [classify = method.classify] message in
-                // A unary call has only one message.
+            call.isUnary = true
+            call.onMessage = { message in
                 call.onInputEnd = nil
-                call.onMessage = { _ in }
-                call.chargeRequest(bytes: message.readableBytes)
-                guard let classify else { return serve(message, caller, Self.makeCompletion(to: call, of: caller)) }
-                call.whenAdmitted(for: message, classify(message)) {
-                    serve($0, caller, Self.makeCompletion(to: call, of: caller))
-                }
+                // With credentials it may wait for their check, and a slice would retain the whole read buffer.
+                let isCopied = !caller.token.isEmpty && message.storageCapacity > 2 * message.readableBytes
+                serve(
+                    isCopied ? ByteBuffer(bytes: message.readableBytesView) : message, caller,
+                    Self.makeCompletion(to: call, of: caller))
             }
         case .stream(let open):
             let responseStream = GRPCResponseStream(call, caller)
@@ -81,21 +87,17 @@ package final class GRPCRouter: GRPCResponder {
             caller.clearCancelHandlers()
             switch result {
             case .success(let response):
-                let reservation = caller.reservation.take()
-                // The request may have taken effect, which a timeout error allows for.
-                guard reservation != nil || call.account.maySend(response.readableBytes) else {
-                    caller.report?.error = V3Error.timedOut.message
-                    return call.reject(.timedOut)
-                }
+                call.account.release(.request)
                 call.respond(response)
-                if !call.isClosed { call.reservation = reservation }
-                if !call.isClosed, let report = caller.report.take() { call.onSent = report.finish }
+                if call.isClosed { return }
+                call.account.release(.response)
+                if let report = caller.report.take() { call.onSent = report.finish }
             case .failure(let error): call.reject(error)
             }
         }
     }
 
-    private func caller(of call: GRPCCall) -> V3Caller {
+    private func client(of call: GRPCCall) -> Client {
         let client: Client
         if let cached = call.responderState as? Client {
             client = cached
@@ -103,9 +105,15 @@ package final class GRPCRouter: GRPCResponder {
             client = Client(ClientAddress.text(call.remoteAddress))
             call.responderState = client
         }
-        let token = call.token ?? call.authorization
+        let token = call.token ?? call.authorization ?? ""
+        if token != client.token.text { (client.token, client.user) = ((token, Array(token.utf8)), nil) }
+        return client
+    }
+
+    private func caller(of call: GRPCCall) -> V3Caller {
+        let client = client(of: call)
         let caller = V3Caller(
-            address: client.address, commonName: call.commonName, token: token.map { Array($0.utf8) } ?? [],
+            address: client.address, commonName: call.commonName, token: client.token.bytes,
             requiresLeader: call.hasLeader == "true")
         (caller.apiVersion, caller.account) = (call.clientAPIVersion, call.account)
         return caller
@@ -133,22 +141,20 @@ private final class GRPCResponseStream: ResponseStream {
     }
 
     var isWritable: Bool { call.isWritable }
-    func send(_ message: ByteBuffer) {
+    func send(_ message: ByteBuffer) { send(message, events: []) }
+
+    func send(_ message: ByteBuffer, events: [OutputPiece]) {
         caller.recordSent(message)
-        // The transport ends the call if its client stalls while it holds a reservation.
-        if let reservation = caller.reservation, call.reservation !== reservation, !call.isClosed {
-            call.reservation = reservation
-        }
-        call.send(message)
+        call.send(message, followedBy: events)
     }
     /// Messages are flushed at the end of the event-loop tick.
     func flush() {}
-    func chargeState(_ bytes: Int) { call.chargeState(bytes) }
     func pauseRequests() { call.pauseInput() }
     func resumeRequests() { call.resumeInput() }
     func finish(_ error: V3Error?) {
         caller.recordEnd(error)
         caller.clearCancelHandlers()
+        call.account.release(.response)
         call.finish(Int(error?.code.rawValue ?? 0), error?.message ?? "")
     }
 }

@@ -16,6 +16,7 @@ package final class ServiceContext {
     let leaseChanges = RequestWindow(permits: 1024)
     let lockWrites = RequestWindow(permits: 4)
     let leaseAuthorizer: LeaseAuthorizer
+    let events = EventEncodings()
     package let limits: V3Limits
     package let shared: SharedClientState
     package let traffic: TrafficMonitor
@@ -39,8 +40,16 @@ package final class ServiceContext {
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.limits = limits
         metrics = V3Metrics(slowRequests: SlowRequestLog(limits.slowRequests, shared: shared, write: limits.logSlowRequest))
-        budget = MemoryBudget(loop: loop)
+        budget = MemoryBudget()
         self.loop = loop
+    }
+
+    /// Tells the budget whether authentication is on, and returns that.
+    @discardableResult
+    package func publishHasUsers() -> Bool {
+        let hasUsers = gate.hasUsers
+        if budget.hasUsers.load(ordering: .relaxed) != hasUsers { budget.hasUsers.store(hasUsers, ordering: .relaxed) }
+        return hasUsers
     }
 
     /// - Parameter revision: Nil for methods that do not involve the MVCC store.
@@ -84,8 +93,7 @@ package final class ServiceContext {
 
     /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.
     var mayRejectOnStaleState: Bool {
-        let isAuthenticationOn = authorizer.backend.isV3AuthEnabled || replica.isV2AuthEnabled
-        return (isAuthenticationOn || !cluster.alarms.isEmpty) && replica.status.leader != 0
+        (gate.hasUsers || !cluster.alarms.isEmpty) && replica.status.leader != 0
     }
 
     /// Checks the alarms and the quota before a write.

@@ -1,5 +1,5 @@
 import APICommon
-import GRPCTransport
+import HTTPTransport
 import NIOCore
 
 /// The response side of a streaming call, independent of the transport. Confined to the event loop.
@@ -12,9 +12,10 @@ protocol ResponseStream: AnyObject {
     func flush()
     /// Ends the call. Later calls have no effect.
     func finish(_ error: V3Error?)
-    /// Charges the memory budget for state that the handler keeps for this call; negative to release. The rest is released when
-    /// the call ends.
-    func chargeState(_ bytes: Int)
+    /// The format in which `send(_:events:)` takes events; nil for protobuf.
+    var eventFormat: JSONTranscoder? { get }
+    /// Like `send`, for a `WatchResponse` whose events other calls may be sending too.
+    func send(_ message: ByteBuffer, events: [OutputPiece])
     /// Stops the delivery of requests until a matching `resumeRequests`, so that a handler with many requests in progress slows
     /// the client down instead of ending the call.
     func pauseRequests()
@@ -23,7 +24,7 @@ protocol ResponseStream: AnyObject {
 }
 
 extension ResponseStream {
-    func chargeState(_ bytes: Int) {}
+    var eventFormat: JSONTranscoder? { nil }
     func pauseRequests() {}
     func resumeRequests() {}
 }
@@ -56,14 +57,11 @@ final class V3Method {
     let paths: [String]
     let handler: Handler
     let json: JSONTranscoder
-    /// Classifies a request whose response may be large, for admission control; nil if responses are always small.
-    let classify: ((ByteBuffer) -> CallClass)?
 
-    init(name: String, paths: [String], handler: Handler, json: JSONTranscoder, classify: ((ByteBuffer) -> CallClass)?) {
+    init(name: String, paths: [String], handler: Handler, json: JSONTranscoder) {
         self.name = name
         self.paths = paths
         self.handler = handler
         self.json = json
-        self.classify = classify
     }
 }

@@ -1,6 +1,5 @@
 import APICommon
 import EtcdProto
-import GRPCTransport
 import NIOCore
 import ReplicaCore
 import SwiftProtobuf
@@ -53,15 +52,13 @@ package final class V3Services {
     ) -> any RequestStream {
         if caller.requiresLeader {
             leaderMonitor.add(caller) { [weak caller, weak responseStream] in
-                caller?.recordEnd(.noLeader)
-                caller?.cancel()
-                responseStream?.finish(.noLeader)
+                if let caller { responseStream?.abort(.noLeader, caller) }
             }
         }
         let authorizer = context.authorizer
         let needsVerification = authorizer.needsVerification(caller)
         guard needsVerification || authorizer.needsCatchUp(for: caller) else { return open(caller, responseStream) }
-        let buffered = BufferedRequestStream(responseStream) { open(caller, responseStream) }
+        let buffered = BufferedRequestStream(caller, responseStream) { open(caller, responseStream) }
         func catchUpAndBegin() {
             guard authorizer.needsCatchUp(for: caller) else { return buffered.begin() }
             authorizer.catchUp(for: caller, else: responseStream.finish) { if !caller.isCancelled { buffered.begin() } }
@@ -258,13 +255,7 @@ package final class V3Services {
             }
         }
         self.metrics.append(metrics)
-        let classify: ((ByteBuffer) -> CallClass)? =
-            switch path {
-            case "/etcdserverpb.KV/Range": KVRequests.callClass
-            case "/etcdserverpb.KV/Txn": { _ in .consensus }
-            default: nil
-            }
-        let method = V3Method(name: path, paths: paths, handler: handler, json: json, classify: classify)
+        let method = V3Method(name: path, paths: paths, handler: handler, json: json)
         methods[method.name] = method
         for path in paths { self.paths[path] = method }
     }

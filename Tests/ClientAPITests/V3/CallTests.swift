@@ -101,8 +101,8 @@ struct CallTests {
 
     @Test("A watch ID is free as soon as it is cancelled, and a cancellation is reported only once")
     func cancelledWatchIDIsReusable() throws {
-        let responseStream = CollectingResponseStream()
-        let call = try open("/etcdserverpb.Watch/Watch", responseStream)
+        let (responseStream, caller) = (CollectingResponseStream(), V3Caller(chargedTo: services.context.budget))
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream, caller)
         var cancel = Etcdserverpb_WatchRequest()
         cancel.cancelRequest.watchID = 4
         for request in [watch("a", id: 4), watch("a", id: 4), cancel.encoded, cancel.encoded, watch("b", id: 4)] {
@@ -112,28 +112,19 @@ struct CallTests {
         #expect(responses.map(\.watchID) == [4, -1, 4, 4])
         #expect(responses.map(\.created) == [true, true, false, true])
         #expect(responses.map(\.canceled) == [false, true, true, false])
-        #expect(responseStream.stateBytes > 0)
+        #expect(services.context.budget.usedBytes > 0)
         call.receive(cancel.encoded)
-        #expect(responseStream.stateBytes == 0)
+        #expect(services.context.budget.usedBytes == 0)
     }
 
-    @Test("A stream allows 100,000 watches at a time; one more is cancelled alone")
-    func watchBeyondLimitIsCancelledAlone() throws {
+    @Test func watchBeyondItsShareIsCancelledAlone() throws {
         let responseStream = CollectingResponseStream()
-        let call = try open("/etcdserverpb.Watch/Watch", responseStream)
-        let request = watch("a")
-        for _ in 0..<100_000 { call.receive(request) }
-        var cancel = Etcdserverpb_WatchRequest()
-        cancel.cancelRequest.watchID = 4
-        call.receive(cancel.encoded)
-        call.receive(request)
-        let responseCount = responseStream.messages.count
-        #expect(responseCount == 100_002 && replica.openStreams == 1)
-        call.receive(request)
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream, V3Caller(chargedTo: MemoryBudget(maxBytes: 100_000)))
+        for _ in 0..<200 { call.receive(watch("a")) }
         let rejection = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
         #expect(
             rejection.created && rejection.canceled && rejection.watchID == -1
-                && rejection.cancelReason.contains("too many watches"))
+                && rejection.cancelReason.contains("too many requests"))
         #expect(responseStream.end == nil && replica.openStreams == 1)
     }
 
@@ -238,7 +229,7 @@ struct CallTests {
         extendLifetime(services)
     }
 
-    @Test("A denied watch is retried after catching up, and later requests wait in order in a bounded queue")
+    @Test("A denied watch is retried after catching up, and later requests are paused until then")
     func deniedWatchIsRetriedAfterCatchUp() throws {
         let root = Array("root".utf8)
         for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
@@ -247,27 +238,43 @@ struct CallTests {
         replica.store.heldCatchUps = []
         let responseStream = CollectingResponseStream()
         let call = try open("/etcdserverpb.Watch/Watch", responseStream)
-        for id in 1...3 { call.receive(watch("a", id: Int64(id))) }
-        #expect(responseStream.messages.isEmpty && replica.store.heldCatchUps?.count == 1)
+        call.receive(watch("a", id: 1))
+        #expect(responseStream.messages.isEmpty && responseStream.pauses == 1 && replica.store.heldCatchUps?.count == 1)
         replica.changeV3Auth(.disable, client: Array("root@x".utf8)) { _ in }
         replica.store.heldCatchUps?.removeFirst()(nil)
         let served = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
-        #expect(served.map(\.watchID) == [1, 2, 3] && served.allSatisfy { $0.created && !$0.canceled }, "\(served)")
+        #expect(
+            served.map(\.watchID) == [1] && responseStream.pauses == 0 && served.allSatisfy { $0.created && !$0.canceled },
+            "\(served)")
 
         replica.changeV3Auth(.enable, client: Array("root@x".utf8)) { _ in }
         _ = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
-        for _ in 0..<2000 { call.receive(watch("b")) }
+        call.receive(watch("b"))
+        replica.store.heldCatchUps?.removeFirst()(nil)
         let responses = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
-        #expect(responses.count > 500 && responses.allSatisfy { $0.canceled && $0.cancelReason.contains("user name is empty") })
-        #expect(replica.store.heldCatchUps?.count ?? 0 < 10)
+        #expect(responses.count == 1 && responses.allSatisfy { $0.canceled && $0.cancelReason.contains("user name is empty") })
     }
 
-    @Test("A stream that sends much before authentication is paused until it is opened, and loses no message")
+    @Test func electionDeniesAReadBeforeItReachesTheStore() {
+        let root = Array("root".utf8)
+        for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
+            replica.changeV3Auth(command, client: []) { _ in }
+        }
+        // A read would fail with this instead.
+        replica.store.unavailable = .timedOut
+        var failure: V3Error?
+        Concurrency(services.context).read(Concurrency.range(below: root, order: .ascending), V3Caller(address: [])) {
+            if case .failure(let error) = $0 { failure = error }
+        }
+        #expect(failure == V3Error.permissionDenied.withoutCode)
+    }
+
+    @Test("A stream that sends before authentication is paused until it is opened, and loses no message")
     func bufferedStreamPausesBeforeAuth() {
-        let cases: [(Int, Int, Int)] = [(999, 0, 0), (1001, 0, 1), (1, 2_000_000, 1), (2, 600_000, 1)]
+        let cases: [(Int, Int, Int)] = [(0, 0, 0), (1, 0, 1), (1, 2_000_000, 1)]
         for (count, bytes, pauses) in cases {
             let (responseStream, served) = (CollectingResponseStream(), CollectingResponseStream())
-            let buffered = BufferedRequestStream(responseStream) { HealthWatchCall(served) }
+            let buffered = BufferedRequestStream(V3Caller(address: []), responseStream) { HealthWatchCall(served) }
             var request = Grpc_Health_V1_HealthCheckRequest()
             request.service = String(repeating: "s", count: bytes)
             for _ in 0..<count { buffered.receive(request.encoded) }
@@ -390,7 +397,8 @@ struct CallTests {
         for number in 0..<5 { put("k\(number)", String(repeating: "v", count: 700_000)) }
         put("s")
         var results: [String] = []
-        func sendRange(_ name: String, _ key: String, _ caller: V3Caller = V3Caller(address: [])) throws {
+        func sendRange(_ name: String, _ key: String, _ given: V3Caller? = nil) throws {
+            let caller = given ?? V3Caller(chargedTo: services.context.budget, on: loop)
             var request = Etcdserverpb_RangeRequest()
             (request.key, request.rangeEnd) = (Data(key.utf8), Data([key.utf8.first.map { $0 + 1 } ?? 0]))
             range(request.encoded, caller) { result in
@@ -403,9 +411,9 @@ struct CallTests {
             }
         }
         try sendRange("first", "k")
-        var unread = (0..<64).map { _ in MemoryReservation(in: services.context.budget, for: .response, address: []) }
-        for reservation in unread { _ = reservation.grow(to: services.context.budget.maxBytes / 64) {} }
-        let cancelled = V3Caller(address: [])
+        let unread = (0..<200).map { _ in V3Caller(chargedTo: services.context.budget, on: loop) }
+        for caller in unread { _ = caller.reserve(.response, 1 << 20) }
+        let cancelled = V3Caller(chargedTo: services.context.budget, on: loop)
         try sendRange("leaving", "k", cancelled)
         try sendRange("second", "k")
         try sendRange("short", "s")
@@ -413,7 +421,7 @@ struct CallTests {
         cancelled.cancel()
         loop.advanceTime(by: .minutes(5))
         #expect(results.count == 2)
-        unread = []
+        for caller in unread { caller.account?.close() }
         loop.advanceTime(by: .seconds(2))
         #expect(results.dropFirst(2) == ["second: 5 of 5 false"])
     }

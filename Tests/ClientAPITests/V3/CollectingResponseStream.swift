@@ -1,4 +1,6 @@
+import HTTPTransport
 import NIOCore
+import NIOEmbedded
 import SwiftProtobuf
 
 @testable import APICommon
@@ -9,7 +11,6 @@ final class CollectingResponseStream: ResponseStream {
     var isWritable = true
     var onFinish: () -> Void = {}
     private(set) var messages: [ByteBuffer] = []
-    private(set) var stateBytes = 0
     private(set) var pauses = 0
     private(set) var end: V3Error??
 
@@ -17,7 +18,9 @@ final class CollectingResponseStream: ResponseStream {
     func flush() {}
     func pauseRequests() { pauses += 1 }
     func resumeRequests() { pauses -= 1 }
-    func chargeState(_ bytes: Int) { stateBytes += bytes }
+    func send(_ message: ByteBuffer, events: [OutputPiece]) {
+        send(events.reduce(into: message) { $0.writeImmutableBuffer($1.bytes) })
+    }
     func finish(_ error: V3Error?) {
         end = .some(error)
         onFinish()
@@ -26,5 +29,12 @@ final class CollectingResponseStream: ResponseStream {
     func takeMessages<Response: SwiftProtobuf.Message>(as _: Response.Type) throws -> [Response] {
         defer { messages = [] }
         return try messages.map { try Response(serializedBytes: Array($0.readableBytesView)) }
+    }
+}
+
+extension V3Caller {
+    convenience init(chargedTo budget: MemoryBudget, on loop: EmbeddedEventLoop = EmbeddedEventLoop()) {
+        self.init(address: [])
+        account = MemoryAccount(ConnectionMemory(budget, of: EmbeddedChannel(loop: loop)))
     }
 }

@@ -60,7 +60,7 @@ struct WebSocketTests {
         let pong = try nextFrame(client)
         #expect(pong.opcode == 10 && pong.data == Array("still there?".utf8))
         for id in 1...3 { #expect(String(decoding: try nextFrame(client).data, as: UTF8.self).contains(#""watch_id":"\#(id)""#)) }
-        #expect(try server.eventuallyAtListener { $0.bufferedBytes == 0 })
+        #expect(try server.eventuallyAtListener { $0.budget.usedBytes == 0 })
         client.send(frame(8, ""))
         #expect(try nextFrame(client).opcode == 8)
         #expect(try server.eventually { $0.openStreams == 0 })
@@ -93,7 +93,7 @@ struct WebSocketTests {
         var megabytes = 0
         while megabytes < 64, client.sendUntilBlocked(pings, seconds: 2) { megabytes += 1 }
         #expect(megabytes < 64)
-        #expect(try server.eventuallyAtListener { (1..<1 << 20).contains($0.bufferedBytes) })
+        #expect(try server.eventuallyAtListener { (1..<1 << 20).contains($0.budget.usedBytes) })
     }
 
     @Test("An open stream accepts further requests, and closing it ends its watches")

@@ -33,25 +33,25 @@ struct SlowReaderTests {
         return try #require(values.values.max())
     }
 
-    @Test func listOvertakesSlowReadersAndTheFirstOfThemFinishes() throws {
+    @Test func listEndsStalledReadersAndSparesASlowOne() throws {
         let testDir = try TestDirectory()
-        // One list fills the share.
+        // Five lists do not fit.
         let server = try Server(testDir("data"), flags: ["--memory-budget", "\(16 << 20)"])
         try fill(server, with: "x")
-        var (slow, lastRead) = ([WindowedCall](), Date())
-        for _ in 1...3 {
+        var (calls, lastRead) = ([WindowedCall](), Date())
+        for _ in 1...6 {
             let next = try list("Range", server)
             let isServed = try eventually(within: 60) {
                 if lastRead.timeIntervalSinceNow < -1 {
                     lastRead = Date()
-                    for call in slow { call.allow(bytes: 10_000) }
+                    calls.first?.allow(bytes: 40_000)
                 }
                 return try next.hasResponse()
             }
             try #require(isServed)
-            slow.append(next)
+            calls.append(next)
         }
-        #expect(try slow.map { try countValues("x", in: $0) == keys.count } == [true, false, true])
+        #expect(try [0, 1, 5].map { try countValues("x", in: calls[$0]) == keys.count } == [true, false, true])
     }
 
     @Test(.enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))

@@ -118,7 +118,7 @@ struct V3LargeDeletionTests {
         #expect(events == 60)
     }
 
-    @Test("Once stalled watchers have filled the memory budget, the next one is served only after some of them are closed")
+    @Test("Stalled watchers share one copy of a large revision, and do not delay the next watcher")
     func stalledWatchersDoNotExceedTheBudget() throws {
         let testDir = try TestDirectory()
         let environment = Self.environment.merging(["ETCD_MEMORY_BUDGET": "\(48 << 20)"]) { one, _ in one }
@@ -133,12 +133,13 @@ struct V3LargeDeletionTests {
             return watcher
         }
         func metric(_ name: String) throws -> Double { try MetricsPage(port: server.port).values[name] ?? 0 }
-        // Each is charged half of the budget.
+        // One copy takes half of the client memory.
         let stalled = try (0..<2).map { _ in try watch(["prev_kv": true]) }
         let revision = try #require(try client.call("kv/deleterange", range).flatMap(V3JSONClient.revision))
         try #require(try eventually(within: 120) { try metric("etcd_debugging_mvcc_events_total") == 400 })
         let events = try nextResponse(of: watch(["start_revision": "\(revision)"]))["events"] as? [Any]
-        #expect(try events?.count == 200 && metric("etclite_client_connections_evicted_total") > 0)
+        #expect(try events?.count == 200 && metric("etclite_client_connections_evicted_total") == 0)
+        #expect(try metric("etclite_client_buffered_bytes") < 20_000_000)
         withExtendedLifetime(stalled) {}
     }
 

@@ -182,7 +182,9 @@ struct V3WatchesTests {
 
     @Test("A watcher waits if a large revision does not fit beside another's, and is cancelled if it does not fit alone")
     func heldEventsAreBounded() throws {
-        openSynced(1...2)
+        openSynced(1...1)
+        watches.add(MVCCWatch(id: 2, range: KeyRange(Array("/k".utf8), .open)), to: stream)
+        sink.calls = []
         applyLargeDeletion()
         try respond(pieces: 0, 2)
         try respond(pieces: 2, isLast: true)
@@ -192,23 +194,12 @@ struct V3WatchesTests {
         #expect(sink.calls == ["hold 1: 5", "discard 1", "cancelled 1 12"] && host.historyQueries.isEmpty)
     }
 
-    @Test(arguments: [false, true])
-    func onlyWatchersWithEventsInALargeRevisionWaitForMemory(hasPieces: Bool) throws {
-        openSynced(1...1)
-        openSynced(2...2, key: "/idle")
+    @Test func watchersOfTheSameEventsCountOnceAgainstTheLimit() throws {
+        openSynced(1...2)
         applyLargeDeletion()
-        try respond(pieces: 0, hasPieces ? 1 : 0)
-        watches.isClientMemoryExhausted = { true }
-        try respond(pieces: 1)
+        try respond(pieces: 0, 2)
         try respond(pieces: 2, isLast: true)
-        tick()
-        #expect(watches.counts.unsynced == 1 && host.historyQueries.isEmpty && sink.calls.count == (hasPieces ? 2 : 0))
-        watches.isClientMemoryExhausted = { false }
-        tick()
-        #expect(host.historyQueries.map { $0.cursor != nil } == [hasPieces])
-        if !hasPieces { try respond(pieces: 0, 1, 1) }
-        try respond(pieces: 2, isLast: true)
-        #expect(sink.calls == ["hold 1: 1", "hold 1: 1", "hold 1: 2", "send 1"] && watches.counts.unsynced == 0)
+        #expect(sink.calls == ["hold 1: 2", "hold 2: 2", "hold 1: 2", "send 1", "hold 2: 2", "send 2"])
     }
 
     @Test func snapshotDiscardsHeldEventsAndTheResponseToTheirQuery() throws {

@@ -69,6 +69,8 @@ package struct MVCCWatch: Sendable {
 package protocol MVCCWatchSink: AnyObject {
     /// Backpressure: while this is false, no events are sent and none are lost. Call `resume` when it becomes true again.
     var acceptsEvents: Bool { get }
+    /// Like `acceptsEvents`, for a sender that can take these events back. If it returns true, `events` must follow.
+    func admits(_ events: [SharedMVCCEvent], watch: Int64) -> Bool
     func created(watch: Int64, revision: Int64)
     /// Delivers the matching events of one or more revisions. A revision is never split.
     ///
@@ -96,4 +98,15 @@ package final class SharedMVCCEvent {
     package var encoded: (plain: (any EncodedBytes)?, withPrevious: (any EncodedBytes)?)
 
     package init(_ event: MVCCEvent) { self.event = event }
+}
+
+extension MVCCWatchSink {
+    package func admits(_ events: [SharedMVCCEvent], watch: Int64) -> Bool { acceptsEvents }
+}
+
+extension MVCCWatch {
+    /// Equal for watches that get the same events in the same form.
+    package var selection: [[UInt8]] {
+        [range.start, range.rangeEnd, [wantsPrevious, withoutPuts, withoutDeletions].map { $0 ? 1 : 0 }]
+    }
 }

@@ -62,8 +62,6 @@ final class V3WatchHub: ReplicaComponent {
     /// As of the running job. Between two jobs, every synced watcher has been sent all its events up to `current`.
     var revisions: (current: Int64, compacted: Int64)
     private(set) var counts = (watchers: 0, synced: 0, wantingPrevious: 0, wantingProgress: 0)
-    /// The sum over all watchers.
-    private(set) var heldBytes = 0
     /// Whether applied events are known to carry previous values. That takes a history query.
     private var hasPreviousValues = false
     private let synced = IntervalTree<V3Watcher>()
@@ -169,13 +167,11 @@ final class V3WatchHub: ReplicaComponent {
 
     func hold(_ events: [SharedMVCCEvent], bytes: Int, for watcher: V3Watcher) {
         watcher.heldBytes += bytes
-        heldBytes += bytes
         watcher.stream.sink?.hold(events, watch: watcher.id)
     }
 
     func endHolding(_ watcher: V3Watcher, sending: Bool) {
         guard watcher.heldBytes > 0 else { return }
-        heldBytes -= watcher.heldBytes
         watcher.heldBytes = 0
         if sending { watcher.lastNotifiedAt = timers.monotonic }
         watcher.stream.sink?.endHolding(watch: watcher.id, sendingAt: sending ? revisions.current : nil)

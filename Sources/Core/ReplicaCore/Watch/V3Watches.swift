@@ -34,19 +34,12 @@ package final class V3Watches: ReplicaComponent {
         (UInt64(streams.count), UInt64(hub.counts.watchers), UInt64(hub.counts.watchers - hub.counts.synced))
     }
 
-    /// Whether the responses that clients have not read yet fill their share of the memory.
-    package var isClientMemoryExhausted: () -> Bool {
-        get { catchUp.isClientMemoryExhausted }
-        set { catchUp.isClientMemoryExhausted = newValue }
-    }
-
     func checkInvariants() throws(BrokenInvariant) {
         try require(hub.revisions.current <= revisions.current, "no watcher is ahead of the store")
         guard queue.isIdle, streams.count + hub.counts.watchers <= BrokenInvariant.maxCheckedCount else { return }
         try require(hub.revisions.current == revisions.current, "an idle queue has dispatched all events")
         let watchers = streams.values.flatMap(\.watchers.values)
         try require(hub.counts.watchers == watchers.count, "each watcher has an open stream")
-        try require(hub.heldBytes == watchers.reduce(0) { $0 + $1.heldBytes }, "held events belong to a watcher")
         try require(!watchers.contains { $0.state == .detached || $0.state == .closed }, "each watcher is synced or catching up")
         for stream in streams.values {
             let unsynced = stream.watchers.values.count { $0.state != .synced }

@@ -14,6 +14,8 @@ final class WatchCatchUp: ReplicaComponent {
         var watchers: [V3Watcher] = []
         /// The position in a large revision.
         var cursor: HistoryCursor?
+        /// The size of the pieces that the sinks hold. Watchers that select the same events share one copy.
+        var held: (bytes: Int, bySelection: [[[UInt8]]: Int]) = (0, [:])
 
         init(_ number: UInt64) { self.number = number }
 
@@ -34,9 +36,8 @@ final class WatchCatchUp: ReplicaComponent {
     }
 
     let context: ReplicaContext
-    var isClientMemoryExhausted: () -> Bool = { false }
     private let hub: V3WatchHub
-    private var lanes = [Lane](repeating: Lane(), count: memoryLane + 1)
+    private var lanes = [Lane](repeating: Lane(), count: largeRevisionLane + 1)
     private var pins = WatchPins()
     private var lastNumber: UInt64 = 0
     /// `MVCCStore.skipped`.
@@ -46,9 +47,6 @@ final class WatchCatchUp: ReplicaComponent {
 
     /// In this lane a group keeps its turn for a whole revision, so that only one group's pieces are held.
     private static let largeRevisionLane = 6
-    /// The watchers that have events in a large revision wait in this lane while the clients' memory is exhausted. A sink never
-    /// rejects a revision that it holds, so only this pause limits the copies that wait for slow clients.
-    private static let memoryLane = 7
     private static let maxGroupSize = 1024
     /// More would mostly find that the first ones have filled the stream again.
     private static let watchersPerWake = 64
@@ -98,7 +96,7 @@ final class WatchCatchUp: ReplicaComponent {
         pins.releaseUnused(in: stateQueue, isServerBusy: lanes.contains { $0.reading != nil || !$0.waiting.isEmpty }, at: now)
     }
 
-    private func enqueue(_ watcher: V3Watcher, needsMemory: Bool = false) {
+    private func enqueue(_ watcher: V3Watcher) {
         hub.detach(watcher)
         hub.queue.charge(1)
         let stream = watcher.stream
@@ -106,7 +104,7 @@ final class WatchCatchUp: ReplicaComponent {
             watcher.state = .stalled
             return watcher.hasBeenSynced ? stream.stalled.current.append(watcher) : stream.stalled.replays.append(watcher)
         }
-        let lane = needsMemory ? Self.memoryLane : lane(from: watcher.next)
+        let lane = lane(from: watcher.next)
         let group = lanes[lane].forming ?? addGroup(to: lane)
         group.add(watcher)
         lanes[lane].forming = group.watchers.count < Self.maxGroupSize ? group : nil
@@ -130,7 +128,7 @@ final class WatchCatchUp: ReplicaComponent {
     /// Gives a free lane to its next group. Returns false if there is none.
     func startNextGroup() -> Bool {
         let free = lanes.indices.first {
-            lanes[$0].reading == nil && !lanes[$0].waiting.isEmpty && !($0 == Self.memoryLane && isClientMemoryExhausted())
+            lanes[$0].reading == nil && !lanes[$0].waiting.isEmpty
         }
         guard let lane = free, !disk.isStopping, let group = lanes[lane].waiting.popFirst() else { return false }
         if lanes[lane].forming === group { lanes[lane].forming = nil }
@@ -174,12 +172,12 @@ final class WatchCatchUp: ReplicaComponent {
         let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)
         let isCompacted = rest == nil && next == query.cursor?.revision ?? query.from
         group.cursor = rest
+        if query.cursor == nil { group.held = (0, [:]) }
         if rest != nil, query.cursor != nil {
             lanes[lane].waiting.prepend(group)
         } else {
             lanes[rest == nil ? self.lane(from: next) : Self.largeRevisionLane].waiting.append(group)
         }
-        var paused: Group?
         hub.queue.addSteps(for: group.watchers) { [self] watcher in
             guard group.contains(watcher) else { return }
             hub.touch(watcher.stream)
@@ -189,7 +187,7 @@ final class WatchCatchUp: ReplicaComponent {
             if query.cursor == nil {
                 guard hub.send(batch.events(for: watcher), to: watcher, at: now) else { return enqueue(watcher) }
             } else {
-                hold(batch.events(for: watcher), for: watcher)
+                hold(batch.events(for: watcher), for: watcher, of: group)
                 guard group.contains(watcher) else { return }
                 if rest == nil { hub.endHolding(watcher, sending: !isCompacted) }
             }
@@ -197,29 +195,23 @@ final class WatchCatchUp: ReplicaComponent {
             if watcher.next > hub.revisions.current { return hub.markSynced(watcher) }
             // It need not wait for a large revision that it has already seen.
             if rest != nil, watcher.next > next { enqueue(watcher) }
-            guard watcher.heldBytes > 0, isClientMemoryExhausted() else { return }
-            // It keeps its pieces and its position, so that it finishes even if the memory is often exhausted.
-            paused = paused ?? addGroup(to: Self.memoryLane)
-            paused?.cursor = rest
-            paused?.add(watcher)
         }
     }
 
     /// A client resumes after the last revision that it has seen, so the sink holds the pieces of one until it is whole.
-    private func hold(_ events: [SharedMVCCEvent], for watcher: V3Watcher) {
+    private func hold(_ events: [SharedMVCCEvent], for watcher: V3Watcher, of group: Group) {
         guard let revision = events.first?.event.state.modified else { return }
         hub.queue.charge(events.count / 4)
         let bytes = events.reduce(0) { $0 + $1.event.encodedBytes(withPrevious: watcher.options.wantsPrevious) }
         let maxBytes = context.configuration.maxWatchRevisionBytes
-        if watcher.heldBytes + bytes > maxBytes {
-            // As after a compaction, the client reads the current state and watches from there.
-            hub.end(watcher, compacted: revision + 1)
-        } else if watcher.heldBytes == 0, isClientMemoryExhausted() {
-            enqueue(watcher, needsMemory: true)
-        } else if hub.heldBytes + bytes > maxBytes || watcher.heldBytes == 0 && !watcher.stream.acceptsEvents {
-            enqueue(watcher)
-        } else {
-            hub.hold(events, bytes: bytes, for: watcher)
-        }
+        if watcher.heldBytes == 0, !watcher.stream.acceptsEvents { return enqueue(watcher) }
+        let (selection, total) = (watcher.options.selection, watcher.heldBytes + bytes)
+        group.held.bytes -= group.held.bySelection.removeValue(forKey: selection) ?? 0
+        // As after a compaction, the client reads the current state and watches from there.
+        if total > maxBytes { return hub.end(watcher, compacted: revision + 1) }
+        if group.held.bytes + total > maxBytes { return enqueue(watcher) }
+        group.held.bytes += total
+        group.held.bySelection[selection] = total
+        hub.hold(events, bytes: bytes, for: watcher)
     }
 }

@@ -12,11 +12,8 @@ extension GRPCConnection {
             updateWritability()
         }
         guard let request = PlainRequest(fields, hasBody: !isEndOfStream) else { return writeReset(stream, .protocolError) }
-        let call = GRPCCall(id: stream, headers: headers, sendWindow: initialStreamWindow, connection: self)
+        guard let call = admit(stream, headers, bytes: GRPCLimits.plainRequestOverheadBytes + headers.bytes) else { return }
         if isEndOfStream { call.input = .reported }
-        calls[stream] = call
-        latestCall = call
-        call.chargeState(GRPCLimits.callOverheadBytes + headers.bytes)
         burstRequests += 1
         let channel = PlainRequestChannel(call, request)
         call.plainRequest = channel

@@ -39,7 +39,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
         guard let call else { return }
         do {
             try listener.adoptStream(
-                self, of: call.connection.socket, mustYield: mustYield, isOnlyStream: call.connection.liveCallCount == 1)
+                self, of: call.connection.socket, account: call.account, mustYield: mustYield)
         } catch {
             return abort(.refusedStream)
         }

@@ -1,113 +1,180 @@
-/// A connection that has a `MemoryAccount`.
-package protocol MemoryOwner: AnyObject {
-    /// Whether the client has to read a response or to send the rest of a request. False while it waits for the server.
-    var isWaitingForClient: Bool { get }
-    /// Whether it holds a reservation while others wait for one.
-    var delaysOthers: Bool { get }
-    func closeImmediately()
-}
+import NIOCore
 
-/// Tells a stalled client from a slow one.
-package struct ClientPace {
-    /// The bytes that the client has sent or read since it last counted as making progress.
-    package var transferredBytes = 0
-    private var seconds = 0
+/// One call's part of the `MemoryBudget`. Closing it releases everything, and later changes are ignored. Confined to the event loop.
+package final class MemoryAccount: MemoryHolder {
+    package enum Use: Int, CaseIterable {
+        /// The call's objects and headers.
+        case call
+        /// Bytes that the client could send before any admission.
+        case input
+        /// What a handler keeps for as long as the client likes.
+        case watches
+        /// An admitted request, a response that is being built, and unsent bytes. Only these can be waited for.
+        case request, response, output
 
-    package init() {}
-
-    /// Called once a second. The kernel reports a slow reader's progress in large steps, so the limit cannot be much shorter.
-    package mutating func isStalled(isWaitingForClient: Bool, minBytes: Int = 32 << 10) -> Bool {
-        if isWaitingForClient, transferredBytes < minBytes { seconds += 1 } else { self = ClientPace() }
-        return seconds >= 10
-    }
-}
-
-/// One connection's part of the `MemoryBudget`.
-///
-/// Closing the account releases everything and ignores later changes, so no charge outlives its connection.
-/// Confined to the event loop.
-package final class MemoryAccount {
-    /// The accounts of the streams of one HTTP/2 connection. They share one allowance for overdrawing the budget.
-    package final class Group {
-        /// The account of the connection itself.
-        package weak var carrier: MemoryAccount?
-        fileprivate var backlogBytes = 0
+        fileprivate var kind: MemoryLedger.Kind { MemoryLedger.Kind(rawValue: rawValue) ?? .buffers }
     }
 
-    package let budget: MemoryBudget
-    /// See `MemoryBudget.bufferedBytes`.
-    package private(set) var bufferedBytes = 0
-    /// See `MemoryBudget.stateBytes`.
-    package private(set) var stateBytes = 0
-    /// Whether the client has presented valid credentials on this connection.
-    package private(set) var isAuthenticated = false
+    /// A smaller response needs no admission.
+    package static let smallResponseBytes = 4 << 10
+    /// A request in service exists decoded, and as a log entry.
+    package static let requestCopies = 2
+    /// The kernel reports a slow reader's progress in large steps, so this cannot be much shorter.
+    private static let stallSeconds = 5
 
-    /// Unsent buffers that the budget counts once for all connections.
-    private(set) var sharedBytes = 0
-    private(set) weak var owner: (any MemoryOwner)?
-    var pace = ClientPace()
-    private let group: Group?
+    let connection: ConnectionMemory
+    private var amounts = InlineArray<6, Int>(repeating: 0)
+    private var waits: [(use: Use, number: Int, claim: MemoryLedger.Claim, resume: () -> Void)] = []
+    private var lastWait = 0
+    private var progress = (bytes: 0, seconds: 0)
     private var isClosed = false
 
-    /// A connection with no larger backlog is not the cause of an exhausted budget.
-    private static let smallBacklogBytes = 256 << 10
-    /// The acknowledgement of a write fits into this size and is never rejected.
-    static let tinyResponseBytes = 4 << 10
-
-    package init(budget: MemoryBudget, group: Group? = nil) { (self.budget, self.group) = (budget, group) }
-
-    /// Lets the budget close the connection.
-    package func register(_ owner: any MemoryOwner) {
-        self.owner = owner
-        budget.accounts[ObjectIdentifier(self)] = self
+    package init(_ connection: ConnectionMemory) {
+        self.connection = connection
+        super.init(client: connection.client(of: nil))
     }
 
-    /// - Parameter bytes: negative to release.
-    package func addBuffered(_ bytes: Int) { add(buffered: bytes) }
+    package var budget: MemoryBudget { connection.budget }
+    package subscript(use: Use) -> Int { amounts[use.rawValue] }
+    package var hasUnsentBytes: Bool { self[.output] + sharedBytes > 0 }
+    package func isWaiting(for use: Use) -> Bool { !waits.isEmpty && waits.contains { $0.use == use } }
 
-    /// - Parameter bytes: negative to release.
-    package func addState(_ bytes: Int) { add(state: bytes) }
-
-    func add(buffered: Int = 0, state: Int = 0, shared: Int = 0) {
-        if buffered | state | shared == 0 || isClosed { return }
-        let (anonymous, excess) = (anonymousBytes, excessBytes)
-        (bufferedBytes, stateBytes, sharedBytes) = (bufferedBytes + buffered, stateBytes + state, sharedBytes + shared)
-        group?.backlogBytes += buffered + shared
-        budget.charge(buffered: buffered, state: state, anonymous: anonymousBytes - anonymous, excess: excessBytes - excess)
+    /// The name under which the call takes turns in a `ClientQueue`: its user takes the place of the host.
+    package var turn: [UInt8] {
+        guard case .user(let name) = client.caller.name else { return connection.address }
+        let colon = UInt8(ascii: ":")
+        return name + [0, colon] + connection.address.lazy.map { $0 == colon ? 0 : $0 }
     }
 
-    var anonymousBytes: Int { isAuthenticated ? 0 : bufferedBytes + stateBytes + sharedBytes }
-    /// The bytes that an anonymous connection holds beyond the needs of a login.
-    var excessBytes: Int { max(0, anonymousBytes - (16 << 10)) }
-
-    package func markAuthenticated() {
-        if isAuthenticated { return }
-        budget.charge(anonymous: -anonymousBytes, excess: -excessBytes)
-        isAuthenticated = true
-        group?.carrier?.markAuthenticated()
+    /// Makes the call count for `user`, who has been authenticated; nil for the connection's certificate or address.
+    package func identify(as user: [UInt8]?) {
+        if let user, case .user(user) = client.caller.name { return }
+        let new = connection.client(of: user)
+        if new !== client, waits.isEmpty { budget.release(on: connection.loop) { $0.move(self, to: new) } }
     }
 
-    /// Records bytes that the client has sent or read.
-    package func recordTransfer(_ bytes: Int) { pace.transferredBytes &+= bytes }
+    /// Raises `use` to `bytes` before they are allocated.
+    ///
+    /// - Parameter resume: Called in a later tick, once the bytes are reserved. Nil gives up at once.
+    /// - Returns: False if there is no room now.
+    package func reserve(_ use: Use, _ bytes: Int, orLater resume: (() -> Void)? = nil) -> Bool {
+        let more = bytes - self[use]
+        if isClosed || isWaiting(for: use) { return false }
+        if more <= 0 { return true }
+        return budget.withLedger { ledger in
+            // A stream that always has a backlog would never give up the overdraft.
+            if ledger.admit(more, use.kind, to: self, mayExceed: use.kind == .buffers && !hasUnsentBytes) {
+                amounts[use.rawValue] = bytes
+                return true
+            }
+            if use.kind != .buffers { recordRefusal() }
+            guard let resume else { return false }
+            assert(use.kind == .buffers, "only buffers drain")
+            lastWait += 1
+            let (account, number) = (NIOLoopBound(self, eventLoop: connection.loop), lastWait)
+            let claim = MemoryLedger.Claim(self, bytes: more) { account.eventLoop.execute { account.value.endWait(number) } }
+            waits.append((use, number, claim, resume))
+            ledger.enqueue(claim)
+            return false
+        }
+    }
+
+    private func endWait(_ number: Int) {
+        guard let index = waits.firstIndex(where: { $0.number == number }) else { return }
+        let wait = waits.remove(at: index)
+        amounts[wait.use.rawValue] += wait.claim.bytes
+        wait.resume()
+    }
+
+    /// Sets `use` to `bytes` that exist already and could not wait, such as the result of a write.
+    ///
+    /// - Returns: False if the call must give them up.
+    @discardableResult
+    package func charge(_ use: Use, _ bytes: Int) -> Bool {
+        let more = bytes - self[use]
+        if more == 0 || isClosed { return true }
+        amounts[use.rawValue] = bytes
+        if more < 0 {
+            budget.release(on: connection.loop) { $0.add(more, use.kind, to: self) }
+            return true
+        }
+        return budget.withLedger { ledger in
+            ledger.add(more, use.kind, to: self)
+            return isTolerated(use, by: ledger)
+        }
+    }
+
+    /// Like `charge`, for output that other calls may be sending too. It is charged for as long as the piece exists.
+    ///
+    /// - Parameter owner: Retained for as long.
+    package func share(_ buffer: ByteBuffer, of owner: AnyObject? = nil) -> OutputPiece? {
+        // The start of the buffer, not of its unsent part. No other buffer can have this address while this one is retained.
+        let (address, caller) = (buffer.withVeryUnsafeBytes { UInt(bitPattern: $0.baseAddress) }, client.caller)
+        let isKept = budget.withLedger {
+            !$0.addHold(1, at: address, bytes: buffer.allocatedBytes, to: self, of: caller) || isTolerated(.output, by: $0)
+        }
+        let hold = OutputPiece.Hold { [self] in
+            budget.release(on: connection.loop) { _ = $0.addHold(-1, at: address, bytes: 0, to: self, of: caller) }
+            extendLifetime((buffer, owner))
+        }
+        return isKept ? OutputPiece(buffer, hold) : nil
+    }
+
+    private func isTolerated(_ use: Use, by ledger: MemoryLedger) -> Bool {
+        if use == .output && self[.response] > 0 || ledger.tolerates(use.kind, of: self) { return true }
+        recordRefusal()
+        return false
+    }
+
+    private func recordRefusal() { budget.lastRefusal = (client.caller, connection.loop.now) }
+
+    /// Releases `use`, and ends the wait for it.
+    package func release(_ use: Use) {
+        if !waits.isEmpty, let index = waits.firstIndex(where: { $0.use == use }) {
+            let wait = waits.remove(at: index)
+            budget.release(on: connection.loop) { $0.withdraw(wait.claim) }
+        }
+        charge(use, 0)
+    }
 
     package func close() {
-        add(buffered: -bufferedBytes, state: -stateBytes, shared: -sharedBytes)
-        (isClosed, owner) = (true, nil)
-        budget.accounts[ObjectIdentifier(self)] = nil
+        for use in Self.uses where self[use] > 0 || !waits.isEmpty { release(use) }
+        isClosed = true
     }
 
-    // MARK: Admission
+    private static let uses = Use.allCases
 
-    private var backlogBytes: Int { group?.backlogBytes ?? bufferedBytes + sharedBytes }
+    /// Records bytes that the client has sent or read.
+    package func recordTransfer(_ bytes: Int) { progress.bytes &+= bytes }
 
-    /// Whether this many additional request bytes may be buffered.
-    package func mayBuffer(_ bytes: Int) -> Bool { !budget.isOverdrawn || backlogBytes + bytes <= Self.smallBacklogBytes }
+    /// Whether the call must end: others need its memory, and at its pace it would keep that for over five minutes. Called once
+    /// a second.
+    package func blocksOthers(isWaitingForClient: Bool) -> Bool {
+        // An anonymous client can make its own login wait for any time.
+        let counts =
+            isWaitingForClient
+            || self[.request] > 0 && client.caller.name == .anonymous && budget.withLedger(\.overdraft) === self
+        let minBytes = max(1024, (self[.request] + self[.response] + self[.output] + sharedBytes) / 60)
+        if counts, progress.bytes < minBytes { progress.seconds += 1 } else { progress = (0, 0) }
+        guard progress.seconds >= Self.stallSeconds else { return false }
+        let now = connection.loop.now
+        return budget.withLedger {
+            $0.isInTheWay(self, refused: budget.lastRefusal.flatMap { now - $0.time < .seconds(5) ? $0.caller : nil })
+        }
+    }
+}
 
-    /// Whether a response without a reservation may be queued. The result of a write cannot wait for one.
-    package func maySend(_ bytes: Int) -> Bool {
-        bytes <= Self.tinyResponseBytes || !budget.isOverdrawn || bytes <= HTTPServerLimits.maxSmallMessageBytes && mayBuffer(0)
+/// A part of a response.
+package struct OutputPiece {
+    package final class Hold {
+        private let release: () -> Void
+        fileprivate init(_ release: @escaping () -> Void) { self.release = release }
+        deinit { release() }
     }
 
-    /// Whether a stream may produce its next message, whose size is not known yet. If not, see `MemoryBudget.retryLater`.
-    package var mayStream: Bool { !budget.isExhausted || backlogBytes <= Self.smallBacklogBytes && !budget.isOverdrawn }
+    package var bytes: ByteBuffer
+    /// Set by `MemoryAccount.share`. The transport keeps it until the bytes are sent, instead of charging them.
+    package let hold: Hold?
+
+    package init(_ bytes: ByteBuffer, _ hold: Hold? = nil) { (self.bytes, self.hold) = (bytes, hold) }
 }

@@ -9,8 +9,7 @@ struct PendingWrites {
         /// The value of `writtenBytes` after this buffer.
         let end: Int
         let allocatedBytes: Int
-        /// Set for a large buffer, which other connections may be sending too.
-        let sharedAddress: UInt?
+        let hold: OutputPiece.Hold?
     }
 
     /// As of the last `update`.
@@ -21,7 +20,7 @@ struct PendingWrites {
     private let account: MemoryAccount
     private var writes: [Write] = []
     private var writtenBytes = 0
-    private(set) var sentBytes = 0
+    private var sentBytes = 0
     private var unsharedBytes = 0
 
     /// Bounds the list for a connection whose writes all succeed at once.
@@ -37,20 +36,11 @@ struct PendingWrites {
 
     var needsUpdate: Bool { unsentBytes > 0 || account.sharedBytes > 0 || writes.count >= Self.maxWritesBetweenUpdates }
 
-    mutating func append(_ buffer: ByteBuffer) {
-        writtenBytes += buffer.readableBytes
-        let bytes = account.budget.cappedCharge(buffer.allocatedBytes)
-        var address: UInt?
-        if buffer.readableBytes > HTTPServerLimits.maxSmallMessageBytes {
-            // The start of the buffer, not of its unsent part, which differs between the streams that share an event.
-            let start = buffer.withVeryUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
-            account.budget.retainShared(at: start, bytes: bytes)
-            account.add(shared: bytes)
-            address = start
-        } else {
-            unsharedBytes += bytes
-        }
-        writes.append(Write(end: writtenBytes, allocatedBytes: bytes, sharedAddress: address))
+    mutating func append(_ piece: OutputPiece) {
+        writtenBytes += piece.bytes.readableBytes
+        let bytes = piece.hold == nil ? piece.bytes.allocatedBytes : 0
+        unsharedBytes += bytes
+        writes.append(Write(end: writtenBytes, allocatedBytes: bytes, hold: piece.hold))
     }
 
     /// Releases the buffers that are sent.
@@ -66,12 +56,7 @@ struct PendingWrites {
         for write in writes {
             guard write.end <= sent else { break }
             count += 1
-            if let address = write.sharedAddress {
-                account.budget.releaseShared(at: address)
-                account.add(shared: -write.allocatedBytes)
-            } else {
-                unsharedBytes -= write.allocatedBytes
-            }
+            unsharedBytes -= write.allocatedBytes
         }
         if count == writes.count, count > Self.maxWritesBetweenUpdates { writes = [] } else { writes.removeFirst(count) }
     }

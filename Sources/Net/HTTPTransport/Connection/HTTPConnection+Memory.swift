@@ -1,16 +1,27 @@
 import NIOCore
 
 /// Charges the connection's buffers to the memory budget, and applies backpressure.
-extension HTTPConnection: MemoryOwner {
+extension HTTPConnection {
     var isWaitingForClient: Bool {
-        pendingWrites.unsentBytes > 0 || account.bufferedBytes > 0 && !isAwaitingBodyReservation && (isUpgraded || !isResponding)
+        if pendingWrites.unsentBytes > 0 { return true }
+        if account.isWaiting(for: .request) || isAwaitingTimeSlice { return false }
+        return isResponding ? isUpgraded && !isInputPaused && responderBytes > 0 : isReceivingBody || input.readableBytes > 0
     }
 
-    var delaysOthers: Bool { responseReservation?.delaysOthers == true }
+    /// Closes the connection for its memory. That happens in a later tick, because the caller may be in the middle of a response.
+    func evict() {
+        eventLoop.assumeIsolated().execute { [self] in
+            if context?.channel.isActive == true { listener.budget.recordEviction() }
+            closeImmediately()
+        }
+    }
 
     /// Every write to the channel goes through here, so that it is accounted for.
-    func enqueueWrite(_ bytes: ByteBuffer, to context: ChannelHandlerContext, promise: EventLoopPromise<Void>? = nil) {
-        pendingWrites.append(bytes)
+    func enqueueWrite(
+        _ bytes: ByteBuffer, hold: OutputPiece.Hold? = nil, to context: ChannelHandlerContext,
+        promise: EventLoopPromise<Void>? = nil
+    ) {
+        pendingWrites.append(OutputPiece(bytes, hold))
         context.write(wrapOutboundOut(bytes), promise: promise)
     }
 
@@ -26,24 +37,24 @@ extension HTTPConnection: MemoryOwner {
     /// - Parameter exactly: Also counts unsent bytes below the channel's high watermark, which are expensive to query.
     func updateMemoryCharge(exactly: Bool = false) {
         if !pendingWrites.isEmpty || pendingWrites.unsentBytes > 0, exactly || pendingWrites.needsUpdate || !isWritable {
-            let (unsent, sent) = (currentUnsentBytes, pendingWrites.sentBytes)
-            pendingWrites.update(unsent: unsent, second: listener.second)
-            responseReservation?.pace.transferredBytes += pendingWrites.sentBytes - sent
+            pendingWrites.update(unsent: currentUnsentBytes, second: listener.second)
         }
-        if pendingWrites.isEmpty, !isResponding { responseReservation = nil }
-        var bytes = pendingWrites.allocatedBytes + requestBytes.head + responderCharge.buffered + body.allocatedBytes
+        var bytes = requestBytes + responderBytes + (account[.request] > 0 ? 0 : body.allocatedBytes)
         if input.readableBytes > 0 { bytes += input.storageCapacity }
-        if bodyReservation == nil { bytes += requestBytes.body }
-        account.addBuffered(bytes - account.bufferedBytes)
+        // A body that waits in its socket costs no more than the reads that brought its head.
+        let isBounded = !isHTTP2 && account.isWaiting(for: .request) && bytes <= 2 * HTTPServerLimits.maxPipelinedBytes
+        if !account.charge(.input, bytes), !isBounded { evict() }
+        if !account.charge(.output, pendingWrites.allocatedBytes) { evict() }
     }
 
     /// Releases the charges of the request that has just completed.
     func releaseRequest() {
-        (bodyReservation, repeatableRequest) = (nil, nil)
-        let wasCharged = requestBytes.head + responderCharge.buffered > 0
-        account.addState(-responderCharge.state)
-        (requestBytes, responderCharge) = ((0, 0), (0, 0))
-        if wasCharged { updateMemoryCharge() }
+        let wasCharged = requestBytes + responderBytes + account[.response] > 0
+        (repeatableRequest, requestBytes, responderBytes) = (nil, 0, 0)
+        if wasCharged { updateMemoryCharge(exactly: true) }
+        account.release(.request)
+        account.release(.response)
+        account.release(.watches)
     }
 
     /// Whether unsent output has exceeded the high watermark. The next request then waits until all of it is sent, because only
@@ -57,78 +68,47 @@ extension HTTPConnection: MemoryOwner {
 
     /// Whether to stop reading from the socket, because enough input is buffered or a body is waiting for memory.
     var shouldDeferRead: Bool {
-        if isAwaitingBodyReservation { return true }
-        if isResponding || isAwaitingTimeSlice { return input.readableBytes > HTTPServerLimits.maxPipelinedBytes }
+        if account.isWaiting(for: .request) { return true }
+        if isResponding || isAwaitingTimeSlice { return input.readableBytes > account.connection.allowance }
         return input.readableBytes > 0 && isBlockedOnWrites
     }
 
-    /// A large request is arriving while the budget is overdrawn.
-    var isRequestOverBudget: Bool {
-        guard input.readableBytes + body.readableBytes > HTTPServerLimits.maxSmallMessageBytes, listener.budget.isOverdrawn else {
-            return false
-        }
-        return switch phase {
-        case .head, .body: true
-        case .responding, .streaming, .lingering, .closed: false
-        }
-    }
-
-    // MARK: Reservations
-
     /// Returns false if the response has to wait. The exchange then ends, and `request` is served again on its turn.
-    func reserveResponseMemory(bytes: Int, orRepeat request: HTTPRequest) -> Bool {
-        let reservation = MemoryReservation(in: listener.budget, for: .forResponse(bytes: bytes), address: remoteAddress)
-        responseReservation = reservation
-        let isGranted = reservation.grow(to: bytes) { [self] in
+    func reserveResponse(bytes: Int, orRepeat request: HTTPRequest) -> Bool {
+        let isReserved = account.reserve(.response, bytes) { [self] in
             listener.responder.respond(to: request, on: HTTPExchange(connection: self, generation: generation))
         }
-        if !isGranted { (generation, onClose, onInputClosed) = (generation &+ 1, nil, nil) }
-        return isGranted
+        if !isReserved { (generation, onClose, onInputClosed) = (generation &+ 1, nil, nil) }
+        return isReserved
     }
 
-    var isAwaitingBodyReservation: Bool { bodyReservation?.reservation.isWaiting == true }
-
-    /// Reserves memory for a large body. Until it is granted the socket is not read, so the client waits as on a slow network.
-    func reserveBodyMemory(bytes: Int) {
-        let reservation = MemoryReservation(in: listener.budget, for: .forRequestBody(bytes: bytes), address: remoteAddress)
-        bodyReservation = (reservation, listener.second)
-        let isGranted = reservation.grow(to: bytes) { [self] in
-            bodyReservation?.since = listener.second
+    /// Returns false if the body has to wait. The socket is not read meanwhile, so the client waits as on a slow network.
+    func reserveBody(of request: HTTPRequest, _ reader: BodyReader) -> Bool {
+        let received = body.readableBytes + input.readableBytes
+        // A client that only announces a body holds nothing.
+        guard received > HTTPServerLimits.maxUnchargedRequestBytes else { return true }
+        if account.isWaiting(for: .request) { return false }
+        if received * MemoryAccount.requestCopies <= account[.request] { return true }
+        if account[.request] == 0, let user = listener.responder.knownUser(of: request) { account.identify(as: user) }
+        let bytes = if case .bytes(let remaining) = reader { body.readableBytes + remaining } else { 2 * received }
+        let isReserved = account.reserve(.request, bytes * MemoryAccount.requestCopies) { [self] in
+            guard isReceivingBody else { return }
             deadline = listener.second + listener.limits.bodyTimeoutSeconds
-            processSoon()
+            process()
         }
-        if !isGranted { deadline = Int.max }
-    }
-
-    /// If other requests are queued, revokes the reservation of a transfer that is too slow or of a request that waits for a lock.
-    func revokeSlowReservations() {
-        if responseReservation?.isTooSlow(isWaitingForClient: !pendingWrites.isEmpty) == true { listener.budget.evict(account) }
-        guard let (reservation, since) = bodyReservation, reservation.delaysOthers else { return }
-        let silentSeconds = listener.second - max(since, lastReceived)
-        let isSilent = isReceivingBody && silentSeconds > HTTPServerLimits.largeBodyIdleTimeoutSeconds
-        guard isSilent || listener.second - since > listener.limits.largeBodyTimeoutSeconds else { return }
-        if isReceivingBody { close() } else { bodyReservation = nil }
+        if !isReserved { deadline = Int.max }
+        return isReserved
     }
 }
 
 extension HTTPExchange {
-    /// The connection's memory account, which decides whether more may be buffered or sent.
+    /// The request's memory. The next request of the connection uses it too, so it may be changed only while `isOpen`.
     package var account: MemoryAccount { connection.account }
 
-    /// Keeps the reservation of the coming response until that is sent.
-    package func hold(_ reservation: MemoryReservation?) { if isOpen { connection.responseReservation = reservation } }
-
-    /// Charges buffers that the responder holds for this request; negative to release. The end of the exchange releases the rest.
-    package func chargeBuffered(_ bytes: Int) {
+    /// Charges input that the responder holds; negative to release. The end of the exchange releases the rest.
+    package func chargeInput(_ bytes: Int) {
         guard isOpen, bytes != 0 else { return }
-        connection.responderCharge.buffered += bytes
-        connection.account.addBuffered(bytes)
-    }
-
-    /// As `chargeBuffered`, for state such as watches.
-    package func chargeState(_ bytes: Int) {
-        guard isOpen else { return }
-        connection.responderCharge.state += bytes
-        connection.account.addState(bytes)
+        connection.responderBytes += bytes
+        connection.updateMemoryCharge()
     }
 }

@@ -14,7 +14,6 @@ extension HTTPConnection {
                 listener.scheduler.add(self)
             }
         }
-        if !isAwaitingTimeSlice, isRequestOverBudget { reject(.overloaded) }
         isProcessing = false
         if isInputClosed, !isAwaitingTimeSlice { closeAfterEndOfInput() }
         if needsFlush { flush() }
@@ -44,7 +43,7 @@ extension HTTPConnection {
     private func closeAfterEndOfInput() {
         switch phase {
         case .head where !isBlockedOnWrites: closeAfterFlush()
-        case .body where !isAwaitingBodyReservation: close()
+        case .body where !account.isWaiting(for: .request): close()
         case .head, .body, .responding, .streaming, .lingering, .closed: break
         }
     }
@@ -74,6 +73,7 @@ extension HTTPConnection {
     }
 
     private func beginRequest(_ head: ParsedHead) {
+        if !isHTTP2 { account.identify(as: nil) }
         isHead = head.request.verb == .head
         isHTTP10 = head.isHTTP10
         isKeepAlive = head.request.isKeepAlive && !listener.isDraining && !isHTTP2
@@ -85,25 +85,23 @@ extension HTTPConnection {
             dispatchTooLarge(head)
         case .bytes(let length):
             // A small body arrives with its head and is passed on as a slice, without copying.
-            if let whole = withInput({ $0.readSlice(length: length) }) {
+            if length <= HTTPServerLimits.maxUnchargedRequestBytes, let whole = withInput({ $0.readSlice(length: length) }) {
                 var request = head.request
                 request.body = whole
                 request.bodyState = .complete
                 dispatch(request)
             } else {
-                waitForBody(
-                    of: head, .bytes(remaining: length), reserving: length > HTTPServerLimits.maxSmallMessageBytes ? length : nil)
+                waitForBody(of: head, .bytes(remaining: length))
             }
         case .chunked:
             waitForBody(of: head, .chunked(ChunkedBody()))
         }
     }
 
-    private func waitForBody(of head: ParsedHead, _ reader: BodyReader, reserving bytes: Int? = nil) {
+    private func waitForBody(of head: ParsedHead, _ reader: BodyReader) {
         deadline = listener.second + listener.limits.bodyTimeoutSeconds
         phase = .body(head, reader)
-        announcedBodyBytes = bytes
-        requestBytes = (head.request.head.bytes.allocatedBytes, 0)
+        requestBytes = head.request.head.bytes.readableBytes
         if head.expectsContinue, input.readableBytes == 0 { sendContinue() }
     }
 
@@ -114,17 +112,10 @@ extension HTTPConnection {
     }
 
     private func readBody(of head: ParsedHead, with reader: BodyReader) -> Bool {
-        // Reserve only once body bytes arrive, so that a client that announces a body and sends nothing blocks no other.
-        if let bytes = announcedBodyBytes, input.readableBytes > 0 {
-            announcedBodyBytes = nil
-            reserveBodyMemory(bytes: bytes)
-        }
-        if isAwaitingBodyReservation { return false }
+        guard reserveBody(of: head.request, reader) else { return false }
         switch reader {
         case .bytes(let remaining):
-            if body.capacity == 0, input.readableBytes > 0 {
-                body = context?.channel.allocator.buffer(capacity: min(body.readableBytes + remaining, 1 << 20)) ?? ByteBuffer()
-            }
+            if account[.request] > 0 { body.reserveCapacity(minimumWritableBytes: remaining) }
             guard let part = withInput({ $0.readSlice(length: min(remaining, $0.readableBytes)) }), part.readableBytes > 0 else {
                 return false
             }
@@ -140,10 +131,6 @@ extension HTTPConnection {
             switch withInput({ chunks.read(from: &$0, into: &body, maxBytes: maxBytes) }) {
             case .incomplete:
                 phase = .body(head, .chunked(chunks))
-                // The length of a chunked body is unknown, so assume an ordinary size.
-                if bodyReservation == nil, body.readableBytes > HTTPServerLimits.maxSmallMessageBytes {
-                    reserveBodyMemory(bytes: min(maxBytes, MemoryReservation.Purpose.maxOrdinaryBodyBytes))
-                }
                 return false
             case .complete: dispatchWithBody(head)
             case .tooLarge: dispatchTooLarge(head)
@@ -177,11 +164,9 @@ extension HTTPConnection {
         if let carrier { (request.isEncrypted, request.connectionCommonName) = (carrier.isEncrypted, carrier.commonName) }
         // Any web page can make a browser present the user's certificate.
         if request.isEncrypted, request.isFromWebPage { request.connectionCommonName = [] }
-        // Only PUT and POST complete in bounded time; other requests must not hold a reservation.
-        if request.verb != .put, request.verb != .post { bodyReservation = nil }
-        (responseReservation, repeatableRequest) = (nil, request.verb == .get ? request : nil)
-        let isSmall = request.byteCount <= HTTPServerLimits.maxUnchargedRequestBytes
-        requestBytes = isSmall ? (0, 0) : (request.head.bytes.readableBytes, request.body.readableBytes)
+        repeatableRequest = request.verb == .get ? request : nil
+        requestBytes = request.byteCount - (account[.request] > 0 ? request.body.readableBytes : 0)
+        if requestBytes <= HTTPServerLimits.maxUnchargedRequestBytes, !isHTTP2 { requestBytes = 0 }
         // This is the last request of a half-closed connection.
         if isInputClosed, input.readableBytes == 0 { isKeepAlive = false }
         deadline = Int.max
@@ -200,7 +185,6 @@ extension HTTPConnection {
             case .unsupportedTransferCoding: (501, "501 Not Implemented: unsupported transfer encoding")
             case .unsupportedVersion: (505, "505 HTTP Version Not Supported: unsupported protocol version")
             case .unsupportedExpectation: (417, "417 Expectation Failed")
-            case .overloaded: (503, "503 Service Unavailable: the memory limit for client connections is reached")
             }
         isHead = false
         isHTTP10 = false

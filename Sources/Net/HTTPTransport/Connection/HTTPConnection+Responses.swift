@@ -15,14 +15,11 @@ extension HTTPConnection {
         var sent = sent
         defer { sent?() }
         guard let context else { return }
-        // One HTTP/2 connection can leave thousands of small responses unread.
-        let maxUncheckedBytes = isHTTP2 ? MemoryAccount.tinyResponseBytes : HTTPServerLimits.maxSmallMessageBytes
-        // A page of metrics must not wait behind the lists of slow readers.
-        let isShort = !isHTTP2 && body.readableBytes < 512 << 10 ? listener.budget.isExhausted : listener.budget.isHalfUsed
-        if !isHead, body.readableBytes > maxUncheckedBytes, responseReservation == nil, isShort {
+        if !isHead, body.readableBytes > max(MemoryAccount.smallResponseBytes, account[.response] / 4 * 5) {
             if let repeatableRequest {
-                guard reserveResponseMemory(bytes: body.readableBytes, orRepeat: repeatableRequest) else { return }
-            } else if !account.maySend(body.readableBytes) {
+                guard reserveResponse(bytes: body.readableBytes, orRepeat: repeatableRequest) else { return }
+            } else if !account.charge(.response, body.readableBytes) {
+                listener.budget.recordEviction()
                 closeAfterResponse()
                 return respond(.serviceUnavailable, .text, body: HTTPConnection.overloadedBody, fields: { _ in })
             }

@@ -7,7 +7,8 @@ extension HTTPConnection {
     ) {
         guard let context else { return }
         // A stream may never end, so it must not hold a reservation.
-        (bodyReservation, responseReservation, repeatableRequest) = (nil, nil, nil)
+        account.release(.request)
+        if repeatableRequest.take() != nil { account.release(.response) }
         let hasBody = !isHead && !status.hasNoBody
         streamIsChunked = contentLength == nil && hasBody && !isHTTP10 && !isHTTP2
         // Without chunked encoding, only closing the connection ends the body.
@@ -50,7 +51,10 @@ extension HTTPConnection {
     }
 
     private func write(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
-        enqueueWrite(bytes, to: context)
+        let isShared = bytes.capacity > MemoryAccount.smallResponseBytes
+        let hold = isShared ? account.share(bytes)?.hold : nil
+        if isShared, hold == nil { evict() }
+        enqueueWrite(bytes, hold: hold, to: context)
         unflushedBytes += bytes.readableBytes
         mayHaveUnsentParts = true
         needsFlush = true
@@ -91,14 +95,20 @@ extension HTTPConnection {
         flush()
     }
 
-    func send(_ data: ByteBuffer, sent: @escaping @Sendable (Bool) -> Void) {
+    func send(_ data: [OutputPiece], sent: @escaping @Sendable (Bool) -> Void) {
         guard let context, case .streaming = phase else { return sent(false) }
-        let data = streamIsChunked ? StreamChunk(data, allocator: context.channel.allocator).framed : data
+        var pieces = data
+        if streamIsChunked {
+            let size = data.reduce(0) { $0 + $1.bytes.readableBytes }
+            pieces = [OutputPiece(StreamChunk.header(size: size))] + data + [OutputPiece(ByteBuffer(staticString: "\r\n"))]
+        }
         let promise = context.eventLoop.makePromise(of: Void.self)
         promise.futureResult.whenComplete { result in
             if case .success = result { sent(true) } else { sent(false) }
         }
-        enqueueWrite(data, to: context, promise: promise)
+        for (number, piece) in zip(1..., pieces) {
+            enqueueWrite(piece.bytes, hold: piece.hold, to: context, promise: number == pieces.count ? promise : nil)
+        }
         flush()
     }
 

@@ -27,6 +27,8 @@ extension HTTPConnection {
         var head = ByteBuffer(string: "HTTP/1.1 101 Switching Protocols\r\n")
         fields(&head)
         head.writeStaticString("\r\n")
+        account.release(.request)
+        repeatableRequest = nil
         closeAfterResponse()
         streamIsChunked = false
         phase = .streaming

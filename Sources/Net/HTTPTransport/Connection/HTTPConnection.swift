@@ -82,22 +82,14 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     var isInputClosed = false
     /// Whether the connection is queued in the listener's `FairScheduler`.
     var isAwaitingTimeSlice = false
-    /// The reservation for a large body, with the `Listener.second` in which it was granted.
-    var bodyReservation: (reservation: MemoryReservation, since: Int)?
-    /// The reservation for the current response, until it is sent.
-    var responseReservation: MemoryReservation?
     /// The request in service, if it is a GET. It can be served again, so its response need not be kept while it waits for memory.
     var repeatableRequest: HTTPRequest?
-    /// The `Listener.second` in which bytes last arrived.
-    private(set) var lastReceived = 0
-    /// The length of a large body of which no byte has arrived yet.
-    var announcedBodyBytes: Int?
     let account: MemoryAccount
     var pendingWrites: PendingWrites
-    /// The memory of the request that is arriving or in service; zero for a small one in service.
-    var requestBytes = (head: 0, body: 0)
-    /// See `HTTPExchange.chargeBuffered`.
-    var responderCharge = (buffered: 0, state: 0)
+    /// The memory of the current request, as far as it has no reservation; zero for a small one in service.
+    var requestBytes = 0
+    /// See `HTTPExchange.chargeInput`.
+    var responderBytes = 0
     /// Nil for a plaintext connection.
     private(set) var tlsSession: TLSSessionInfo?
     private var tlsWriteBuffer: TLSWriteBuffer?
@@ -105,11 +97,11 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     let carrier: AcceptedSocket?
     let isHTTP2: Bool
 
-    init(listener: Listener, carrier: AcceptedSocket? = nil) {
+    init(listener: Listener, account: MemoryAccount, carrier: AcceptedSocket? = nil) {
         self.listener = listener
         self.carrier = carrier
         isHTTP2 = carrier != nil
-        account = MemoryAccount(budget: listener.budget, group: carrier?.streamAccounts)
+        self.account = account
         pendingWrites = PendingWrites(account: account)
         parser = HeadParser(maxBytes: listener.limits.maxHeadBytes, maxFields: listener.limits.maxHeadFields)
     }
@@ -142,8 +134,6 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        account.register(self)
-        if (tlsSession?.commonName ?? carrier?.commonName)?.isEmpty == false { account.markAuthenticated() }
         deadline = listener.second + listener.limits.headTimeoutSeconds
         // On a port with two protocols, this handler is added only after the first bytes have arrived.
         if context.channel.isActive { recordRemoteAddress(context) }
@@ -157,7 +147,6 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     }
 
     private func closeAccount() {
-        (bodyReservation, responseReservation) = (nil, nil)
         pendingWrites.update(unsent: 0, second: listener.second)
         account.close()
     }
@@ -173,8 +162,8 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var received = unwrapInboundIn(data)
-        account.recordTransfer(received.readableBytes)
-        lastReceived = listener.second
+        // Sending does not make up for not reading.
+        if pendingWrites.unsentBytes == 0 { account.recordTransfer(received.readableBytes) }
         switch phase {
         case .lingering, .closed: return
         case .head, .body, .responding, .streaming: break
@@ -298,7 +287,7 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     /// Called once a second.
     func checkDeadline() {
         updateMemoryCharge(exactly: true)
-        revokeSlowReservations()
+        if account.blocksOthers(isWaitingForClient: isWaitingForClient) { return evict() }
         let hasUnsent = pendingWrites.unsentBytes > 0
         if hasUnsent, listener.second - pendingWrites.lastProgress > listener.limits.writeTimeoutSeconds { return close() }
         // Between requests and before closing, the deadline applies only once the socket has accepted all output.

@@ -4,6 +4,12 @@ import NIOCore
 package protocol HTTPResponder: AnyObject {
     /// Must produce exactly one response on `exchange`, now or later.
     func respond(to request: HTTPRequest, on exchange: HTTPExchange)
+    /// The user whom the head of a request is already known to authenticate, and to whom its body is charged.
+    func knownUser(of request: HTTPRequest) -> [UInt8]?
+}
+
+extension HTTPResponder {
+    package func knownUser(of request: HTTPRequest) -> [UInt8]? { nil }
 }
 
 /// A handle for responding to one request.
@@ -23,7 +29,7 @@ package struct HTTPExchange {
     }
 
     /// Sends a complete response. While memory is short, a large one without a reservation may be discarded: a GET is then
-    /// passed to the responder again later, and another request gets a 503 (`MemoryAccount.maySend`).
+    /// passed to the responder again later, and another request gets a 503.
     ///
     /// - Parameters:
     ///   - type: Nil omits `Content-Type`.
@@ -72,7 +78,10 @@ package struct HTTPExchange {
 
     /// Writes and flushes a non-empty part of the body. `sent` receives true once the socket has accepted it, or false if the
     /// connection is closed. Waiting for `sent` before the next part provides backpressure.
-    package func send(_ data: ByteBuffer, sent: @escaping @Sendable (Bool) -> Void) {
+    package func send(_ data: ByteBuffer, sent: @escaping @Sendable (Bool) -> Void) { send([OutputPiece(data)], sent: sent) }
+
+    /// The same for a part that consists of several pieces.
+    package func send(_ data: [OutputPiece], sent: @escaping @Sendable (Bool) -> Void) {
         if isOpen { connection.send(data, sent: sent) } else { sent(false) }
     }
 
@@ -135,14 +144,15 @@ package struct StreamChunk {
     package init(_ payload: ByteBuffer, allocator: ByteBufferAllocator) {
         let size = payload.readableBytes
         var framed = allocator.buffer(capacity: size + Self.prefixBytes + Self.suffixBytes)
-        for shift in stride(from: 28, through: 0, by: -4) {
-            let digit = UInt8(truncatingIfNeeded: size >> shift) & 0xf
-            framed.writeInteger(digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10)
-        }
-        framed.writeStaticString("\r\n")
+        framed.writeImmutableBuffer(Self.header(size: size))
         framed.writeImmutableBuffer(payload)
         framed.writeStaticString("\r\n")
         self.framed = framed
+    }
+
+    static func header(size: Int) -> ByteBuffer {
+        let digits = String(size, radix: 16)
+        return ByteBuffer(string: String(repeating: "0", count: max(0, 8 - digits.utf8.count)) + digits + "\r\n")
     }
 
     var payload: ByteBuffer {

@@ -28,8 +28,6 @@ package struct HTTPServerLimits: Sendable {
     package var maxUnsentStreamBytes = 512 << 10
     /// The size of the `MemoryBudget` that a listener creates if it is not given one.
     package var maxBufferedBytes = MemoryBudget.defaultMaxBytes
-    /// Time a large body may take to arrive while others are waiting.
-    package var largeBodyTimeoutSeconds = 10
 
     package init() {}
 
@@ -41,17 +39,13 @@ package struct HTTPServerLimits: Sendable {
         return hasPrefix ? maxBytes : maxBodyBytes
     }
 
-    /// Limit on pipelined input buffered during an earlier request; above it reading stops. The last read may add 128 KiB.
+    /// The most that one turn of the event loop reads from a client's socket.
     static let maxPipelinedBytes = 64 << 10
     /// Above this many unsent bytes the connection's next request waits. It must not be below the largest single-write response.
     static let writeHighWatermark = 17 << 10
-    static let maxSmallMessageBytes = 64 << 10
     /// `TCP_NOTSENT_LOWAT` for a large response. The kernel accepts more bytes only when half of this has been sent, which lets
     /// the server see that a slow client is still reading.
-    package static let maxKernelUnsentBytes = 512 << 10
-    /// Time a large body may stall while others wait for its reservation. Some clients send `Expect: 100-continue` and then no
-    /// body.
-    static let largeBodyIdleTimeoutSeconds = 2
+    package static let maxKernelUnsentBytes = 128 << 10
     /// A request in service up to this size is part of the fixed cost of a connection, which `maxConnections` bounds.
     static let maxUnchargedRequestBytes = 8 << 10
     /// Size limits of a chunk-size line with its extensions, and of all trailers. Extensions and trailers are discarded.

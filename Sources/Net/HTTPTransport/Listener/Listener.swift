@@ -27,10 +27,6 @@ package final class Listener {
     package internal(set) var requestsTotal: UInt64 = 0
     /// Connections closed immediately because of the connection limit.
     package private(set) var rejectedConnectionsTotal: UInt64 = 0
-    /// Connections closed by the memory budget, across all listeners that share it.
-    package var evictedConnectionsTotal: UInt64 { budget.evictedTotal }
-    /// Bytes buffered for clients: partial requests and unread responses.
-    package var bufferedBytes: Int { budget.bufferedBytes }
     /// Called when a connection is rejected because of the limit, at most once every ten minutes.
     package var onConnectionLimitReached: (() -> Void)?
     /// Called when a TLS connection is rejected, at most once per second. `others` counts the rejections suppressed since the
@@ -58,7 +54,7 @@ package final class Listener {
 
     private var start = NIODeadline.now()
     private var connections = ConnectionList<HTTPConnection>()
-    /// Requests that arrived on HTTP/2 streams. Each has the fixed cost of a connection, so `maxConnections` bounds them too.
+    /// Requests that arrived on HTTP/2 streams.
     private var streams = ConnectionList<HTTPConnection>()
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
@@ -84,8 +80,7 @@ package final class Listener {
         self.limits = limits
         self.loop = loop
         scheduler = FairScheduler(loop: loop)
-        self.budget =
-            budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes, loop: loop)
+        self.budget = budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes)
         scratch = ByteBufferAllocator().buffer(capacity: 2048)
     }
 
@@ -130,11 +125,6 @@ package final class Listener {
             ?? (connectionCount < limits.maxConnections || evictForNewConnection())
     }
 
-    private func admitStream(_ channel: any Channel, isExempt: Bool) -> Bool {
-        group?.streams.admit(channel, limit: limits.maxConnections) { isExempt }
-            ?? (isExempt || streams.count < limits.maxConnections)
-    }
-
     private func startTLSNegotiation(_ channel: any Channel, with negotiator: TLSNegotiator) throws {
         handshakes.inProgress.add(negotiator)
         do {
@@ -159,7 +149,8 @@ package final class Listener {
     }
 
     func addHTTP(to channel: any Channel, tlsSession: TLSSessionInfo?, after handler: (any ChannelHandler)?) throws {
-        let connection = HTTPConnection(listener: self)
+        let memory = ConnectionMemory(budget, of: channel, commonName: tlsSession?.commonName ?? [])
+        let connection = HTTPConnection(listener: self, account: MemoryAccount(memory))
         connections.add(connection)
         do {
             if let tlsSession {
@@ -183,13 +174,14 @@ package final class Listener {
     /// - Parameters:
     ///   - channel: The stream.
     ///   - socket: The stream's connection.
+    ///   - account: The stream's memory.
     ///   - mustYield: The request waits for the `FairScheduler`, because it arrived in a burst.
-    ///   - isOnlyStream: The connection has no other stream. Such a request is exempt from the limit, which a single other
-    ///     connection can reach.
-    /// - Throws: If the listener is draining or has too many such requests.
-    package func adoptStream(_ channel: any Channel, of socket: AcceptedSocket, mustYield: Bool, isOnlyStream: Bool) throws {
-        guard !isDraining, admitStream(channel, isExempt: isOnlyStream) else { throw ChannelError.operationUnsupported }
-        let connection = HTTPConnection(listener: self, carrier: socket)
+    /// - Throws: If the listener is draining.
+    package func adoptStream(
+        _ channel: any Channel, of socket: AcceptedSocket, account: MemoryAccount, mustYield: Bool
+    ) throws {
+        guard !isDraining else { throw ChannelError.operationUnsupported }
+        let connection = HTTPConnection(listener: self, account: account, carrier: socket)
         try add(connection, to: channel, after: nil)
         streams.add(connection)
         guard mustYield else { return }

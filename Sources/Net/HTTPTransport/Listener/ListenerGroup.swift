@@ -7,7 +7,6 @@ package final class ListenerGroup: Sendable {
     let loops: any EventLoopGroup
     let loopCount: Int
     let connections = SharedCount()
-    let streams = SharedCount()
     private let listeners = Mutex<[NIOLoopBound<Listener>]>([])
 
     package init(loops: any EventLoopGroup) {
@@ -24,7 +23,7 @@ package final class ListenerGroup: Sendable {
     var current: Listener? { listeners.withLock { $0.first { $0.eventLoop.inEventLoop } }?.value }
 }
 
-/// The number of open channels of one kind on all loops.
+/// The number of open connections on all loops.
 final class SharedCount: Sendable {
     private let count = Atomic(0)
 

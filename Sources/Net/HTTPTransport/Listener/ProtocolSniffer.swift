@@ -30,7 +30,6 @@ package struct AcceptedSocket {
     package let close: () -> Void
     /// The listener that accepted the connection.
     package let listener: Listener?
-    package let streamAccounts = MemoryAccount.Group()
 
     package init(isEncrypted: Bool, commonName: [UInt8], listener: Listener? = nil, close: @escaping () -> Void) {
         (self.isEncrypted, self.commonName, self.listener, self.close) = (isEncrypted, commonName, listener, close)

@@ -77,8 +77,6 @@ enum HTTPRequestError: Error {
     case unsupportedVersion
     case unsupportedExpectation
     case malformedBody
-    /// The request is valid, but the memory budget is exhausted.
-    case overloaded
 }
 
 /// A parsed request head and the framing of its body.

@@ -25,6 +25,20 @@ package final class AccessGate {
         authenticator = Authenticator(replica: replica, hasher: hasher)
     }
 
+    package var hasUsers: Bool { replica.isV3AuthEnabled || replica.isV2AuthEnabled }
+
+    /// The user of a token or of Basic credentials, if that is known without a wait. It decides whose memory a call uses, and
+    /// grants no access.
+    package func knownUser(of token: [UInt8]) -> AuthName? {
+        if let basic = BasicCredentials(token) {
+            return [authenticator.passwords, authorizer.passwords].contains { $0.isKnown(basic.password, of: basic.user) }
+                ? basic.user : nil
+        }
+        let caller = V3Caller(address: [], token: token)
+        if !authorizer.needsVerification(caller) { try? authorizer.identify(caller) }
+        return caller.identity?.user
+    }
+
     /// Whether `rule` allows a request immediately and without credentials.
     package func isOpenToAll(_ rule: AccessRule) -> Bool {
         !rule.isLinearizable && authorizer.policy.allows(rule, in: replica.authStore)

@@ -41,8 +41,7 @@ package final class CredentialCache {
 
     /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
     package func check(_ password: [UInt8], of user: AuthName, for caller: V3Caller, then: @escaping (Verdict) -> Void) {
-        // The length prefix distinguishes user `a` with password `bc` from user `ab` with password `c`.
-        let cacheKey = Data32(HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret))
+        let cacheKey = cacheKey(password, of: user)
         if let verdict = cachedVerdict(cacheKey, of: user) { return then(verdict) }
         waiting.add(cacheKey, of: caller) { [self] permit in
             let storedHash = hashOfUser(user)
@@ -56,6 +55,16 @@ package final class CredentialCache {
         } completion: {
             then($0)
         }
+    }
+
+    /// Whether an earlier check has found the password valid.
+    func isKnown(_ password: [UInt8], of user: AuthName) -> Bool {
+        cachedVerdict(cacheKey(password, of: user), of: user) == .valid
+    }
+
+    /// The length prefix distinguishes user `a` with password `bc` from user `ab` with password `c`.
+    private func cacheKey(_ password: [UInt8], of user: AuthName) -> Data32 {
+        Data32(HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret))
     }
 
     private func cachedVerdict(_ cacheKey: Data32, of user: AuthName) -> Verdict? {

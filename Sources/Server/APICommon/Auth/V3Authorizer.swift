@@ -199,7 +199,7 @@ package final class V3Authorizer {
     package func makeToken(
         for user: AuthName, revision: UInt64, _ caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
     ) {
-        caller.account?.markAuthenticated()
+        caller.account?.identify(as: user)
         if let jwt {
             // The claims are fixed before the wait, so a password change during it invalidates the token.
             let claims = jwt.provider.makeClaims(

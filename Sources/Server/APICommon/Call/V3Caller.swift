@@ -30,13 +30,15 @@ package final class V3Caller {
     }
 
     /// The v3 user as of the last authorization; nil without credentials or while authentication is off.
-    package var identity: Identity? { didSet { if identity != nil { account?.markAuthenticated() } } }
+    package var identity: Identity? { didSet { if let identity { account?.identify(as: identity.user) } } }
     /// The authenticated v2 user; set only for calls that a v2 user may make.
-    package var v2Identity: Identity? { didSet { if v2Identity != nil { account?.markAuthenticated() } } }
-    /// The account of the call's connection.
+    package var v2Identity: Identity? { didSet { if let v2Identity { account?.identify(as: v2Identity.user) } } }
+    /// Nil once the call has its response.
     package var account: MemoryAccount?
-    /// The reservation for the response, until the transport takes it.
-    package var reservation: MemoryReservation?
+    /// The memory that each byte of a response needs until it is in the transport's format.
+    package var responseCopies = 1
+    /// See `MemoryAccount.turn`.
+    package var turn: [UInt8] { account?.turn ?? address }
     /// Whether `token` is a correctly signed JWT; nil until that is known.
     var tokenVerdict: JWTWorker.Verdict?
 
@@ -70,7 +72,7 @@ package final class V3Caller {
     /// Held by a JSON call until it ends, if their number is limited.
     package var slot: FairSemaphore.Permit?
 
-    package func makeCursor(_ operation: Operation) -> ReadCursor { ReadCursor(operation, client: address, isNewRequest: true) }
+    package func makeCursor(_ operation: Operation) -> ReadCursor { ReadCursor(operation, client: turn, isNewRequest: true) }
 
     package var trace = RequestTrace()
     /// The metrics that the call is counted in, until it ends.
@@ -109,7 +111,6 @@ package final class V3Caller {
         case .failure(let error): report = end(error)
         }
         completion(result)
-        reservation = nil
         report.take()?.finish()
     }
 
@@ -155,6 +156,23 @@ package final class V3Caller {
         if !isFinished { waits[number] = { replica.withdraw(token) } }
     }
 
+    /// See `MemoryAccount.reserve`.
+    package func reserve(_ use: MemoryAccount.Use, _ bytes: Int, orLater resume: (() -> Void)? = nil) -> Bool {
+        account?.reserve(use, bytes, orLater: resume) ?? true
+    }
+
+    /// Admits state that lasts for as long as the client likes. Returns false if it is beyond the caller's share.
+    package func keep(_ bytes: Int) -> Bool { reserve(.watches, (account?[.watches] ?? 0) + bytes) }
+
+    /// Undoes `keep`. The end of the call does so too.
+    package func drop(_ bytes: Int) { if let account { account.charge(.watches, max(0, account[.watches] - bytes)) } }
+
+    /// For a call that may last for any time: its request becomes state, so that nobody waits for it.
+    package func keepRequest() -> Bool {
+        account?.release(.request)
+        return keep(1024 + 4 * trace.requestBytes)
+    }
+
     /// Cancels the call when the client of `exchange` disconnects.
     package func follow(_ exchange: HTTPExchange) {
         (self.exchange, account) = (exchange, exchange.account)
@@ -175,7 +193,7 @@ package final class V3Caller {
     {
         if isCancelled { return nil }
         var wait: Int?
-        let permit = semaphore.acquire(from: address, on: loop) { [self, start = loop.now] permit in
+        let permit = semaphore.acquire(from: turn, on: loop) { [self, start = loop.now] permit in
             endWait(wait)
             if let exchange, exchange.isInputClosed, loop.now - start > Self.maxHalfClosedWait { return exchange.abort() }
             body(permit)
@@ -193,12 +211,11 @@ package final class V3Caller {
 
     package func endWait(_ number: Int?) { if let number { _ = waits.removeValue(forKey: number) } }
 
-    /// Drops the cancellation handlers once the call has its response.
-    package func clearCancelHandlers() { (cancelHandler, undoOnCancel) = (nil, nil) }
+    /// Drops the cancellation handlers and the account once the call has its response.
+    package func clearCancelHandlers() { (cancelHandler, undoOnCancel, account) = (nil, nil, nil) }
 
     package func cancel() {
         slot = nil
-        reservation = nil
         if isCancelled { return }
         isCancelled = true
         recordEnd(V3Error.cancelled)

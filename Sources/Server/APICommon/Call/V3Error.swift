@@ -83,7 +83,7 @@ extension V3Error {
         .resourceExhausted, "trying to send message larger than max (\(Int32.max) bytes)")
     package static let readTooLarge = V3Error(
         .resourceExhausted,
-        "etcdserver: this transaction or sort needs too much memory; use ranges in key order, or raise --memory-budget")
+        "etcdserver: this read needs too much memory; use ranges in key order with a limit, or raise --memory-budget")
     package static let appliedResponseTooLarge = V3Error(
         .resourceExhausted, "etcdserver: the request was applied, but its response is too large; use range requests")
     package static let cancelled = V3Error(.cancelled, "context canceled")

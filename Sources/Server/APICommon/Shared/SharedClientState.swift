@@ -9,6 +9,8 @@ package final class SharedClientState: Sendable {
     /// Password hashing never uses more than one core.
     package let passwords = FairSemaphore(limit: 1)
     package let tokens: FairSemaphore
+    /// The parsing of large JSON requests, which needs many times their size.
+    package let parsers: FairSemaphore
     /// Queries of the history and of `du`.
     package let queries = FairSemaphore(limit: 2, reserve: 2)
     package let hashes = FairSemaphore(limit: 4, reserve: 4)
@@ -21,6 +23,7 @@ package final class SharedClientState: Sendable {
 
     package init(loopCount: Int = 1, maxJSONCalls: Int? = nil) {
         tokens = FairSemaphore(limit: 2 * loopCount)
+        parsers = FairSemaphore(limit: min(loopCount, 2))
         jsonCalls = maxJSONCalls.map { FairSemaphore(limit: $0) }
     }
 }

@@ -14,10 +14,8 @@ struct LoopMetrics: Sendable {
     var slowReads: UInt64 = 0
     var connections: UInt64 = 0
     var rejectedConnections: UInt64 = 0
-    var evictedConnections: UInt64 = 0
     var handshakes: UInt64 = 0
     var rejectedHandshakes: UInt64 = 0
-    var bufferedBytes: UInt64 = 0
     /// The total size of gRPC messages.
     var receivedBytes: UInt64 = 0
     var sentBytes: UInt64 = 0
@@ -29,7 +27,7 @@ struct LoopMetrics: Sendable {
         checks.merge(other.checks) { $0.adding($1) }
         let counters: [WritableKeyPath<LoopMetrics, UInt64>] = [
             \.healthSuccesses, \.healthFailures, \.slowRequests, \.slowReads, \.connections,
-            \.rejectedConnections, \.evictedConnections, \.handshakes, \.rejectedHandshakes, \.bufferedBytes, \.receivedBytes,
+            \.rejectedConnections, \.handshakes, \.rejectedHandshakes, \.receivedBytes,
             \.sentBytes,
         ]
         for counter in counters { self[keyPath: counter] &+= other[keyPath: counter] }

@@ -77,12 +77,8 @@ final class PrometheusHandler {
         }
         if let listener {
             (own.connections, own.handshakes) = (UInt64(listener.connectionCount), UInt64(listener.handshakesInProgress))
-            (own.rejectedConnections, own.evictedConnections) = (
-                listener.rejectedConnectionsTotal, listener.evictedConnectionsTotal
-            )
-            (own.rejectedHandshakes, own.bufferedBytes) = (
-                listener.rejectedHandshakesTotal, UInt64(clamping: listener.budget.ownUsedBytes)
-            )
+            own.rejectedConnections = listener.rejectedConnectionsTotal
+            own.rejectedHandshakes = listener.rejectedHandshakesTotal
         }
         if let server = grpc?.server { (own.receivedBytes, own.sentBytes) = (server.receivedBytes, server.sentBytes) }
         return own
@@ -267,10 +263,10 @@ final class PrometheusHandler {
             "etclite_client_connections_rejected_total", .counter, totals.rejectedConnections,
             help: "Number of client connections rejected at the connection limit.")
         page.writeMetric(
-            "etclite_client_connections_evicted_total", .counter, totals.evictedConnections,
-            help: "Number of connections closed to stay within the memory budget.")
+            "etclite_client_connections_evicted_total", .counter, listener.budget.evictedTotal,
+            help: "Number of calls and connections ended or refused to stay within the memory budget.")
         page.writeMetric(
-            "etclite_client_buffered_bytes", .gauge, totals.bufferedBytes,
+            "etclite_client_buffered_bytes", .gauge, UInt64(clamping: listener.budget.usedBytes),
             help: "Memory charged to the budget for client connections, in bytes.")
     }
 

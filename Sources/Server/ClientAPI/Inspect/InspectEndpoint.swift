@@ -227,8 +227,7 @@ final class InspectEndpoint {
     // MARK: Responses
 
     private static func respond(_ exchange: HTTPExchange, _ body: ByteBuffer) {
-        guard exchange.isOpen else { return }
-        guard exchange.account.maySend(body.readableBytes) else { return reject(exchange, .overloaded) }
+        if exchange.isOpen, !exchange.account.charge(.response, body.readableBytes) { return reject(exchange, .overloaded) }
         exchange.respond(.ok, .json, body: body)
     }
 

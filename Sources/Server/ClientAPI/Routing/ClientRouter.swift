@@ -33,6 +33,7 @@ package final class ClientRouter: HTTPResponder {
     private var replica: (any V2Backend)?
     /// Nil until the member is ready.
     private var endpoints: ReplicaEndpoints?
+    private var context: ServiceContext?
     private var successor: (any HTTPResponder)?
 
     package init(
@@ -78,9 +79,8 @@ package final class ClientRouter: HTTPResponder {
         }
         if let services {
             if let listener { services.context.budget = listener.budget }
-            services.context.budget.expectsCredentials = { [backend = services.context.authorizer.backend] in
-                backend.isV3AuthEnabled || backend.isV2AuthEnabled
-            }
+            context = services.context
+            context?.publishHasUsers()
             grpc.startServing(services)
             metrics.services = services
             requests.slowRequests = (services.context.metrics.slowRequests, replica)
@@ -97,9 +97,15 @@ package final class ClientRouter: HTTPResponder {
         startupQueue.drain(to: responder)
     }
 
+    package func knownUser(of request: HTTPRequest) -> [UInt8]? {
+        guard let context, context.publishHasUsers() else { return nil }
+        return (request.bytes(of: .token) ?? request.bytes(of: .authorization)).flatMap(context.gate.knownUser)
+    }
+
     /// Checks a request in etcd's order: path syntax, host, CORS, OPTIONS, redirect, path, method.
     package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         if let successor { return successor.respond(to: request, on: exchange) }
+        context?.publishHasUsers()
         exchange.setCommonFields(policy.fields(for: request))
         let path = request.withTarget { RequestPath.parse($0) }
         if case .malformed = path {

@@ -32,7 +32,7 @@ final class ProxiedStream {
 
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         guard !rewinding.contains(watch), let first = events.first?.event.state.modified else { return }
-        if sink.acceptsEvents { return sink.events(events, watch: watch, revision: revision) }
+        if sink.admits(events, watch: watch) { return sink.events(events, watch: watch, revision: revision) }
         rewinding.insert(watch)
         send { [number] in $0.watches.rewind(watch: watch, of: number, to: first) }
     }

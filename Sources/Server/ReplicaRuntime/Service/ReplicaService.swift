@@ -100,9 +100,6 @@ package final class ReplicaService: @unchecked Sendable {
         return try link(to: connectionLoop)
     }
 
-    /// Sets `V3Watches.isClientMemoryExhausted`. Called on the loop, as is the closure.
-    package func observeClientMemory(isExhausted: @escaping () -> Bool) { onLoop.v3Watches.isClientMemoryExhausted = isExhausted }
-
     /// Shows the present state to the connection loops, without waiting for the end of the tick.
     package func publishView() {
         loop.preconditionInEventLoop()

@@ -1,10 +1,16 @@
 /// The sizes that follow from `--memory-budget`. See docs/limits.md.
 struct MemoryPlan: Equatable, Sendable {
     var budgetBytes = 512 << 20
+    /// The memory of the cgroup or the machine.
+    var usableBytes = 1 << 30
 
     static let allowedBytes = (16 << 20)...(1 << 50)
 
     var clientBytes: Int { budgetBytes / 2 }
+    /// For the HTTP requests of the peer port, which no client may delay.
+    var peerBytes: Int { budgetBytes / 8 }
+    /// One response at a time may exceed the client memory, as far as the process survives that.
+    var responseBytes: Int { usableBytes / 4 }
     /// The limit for each of the results of one write: the data that it returns, and its events.
     var writeBytes: Int { min(budgetBytes / 4, 1 << 30) }
     var proposalBytes: Int { budgetBytes / 8 }
@@ -27,6 +33,8 @@ extension MemoryPlan {
         // The first line is `MemTotal`, in KiB.
         let machineBytes = min(firstNumber(in: "/proc/meminfo") ?? 1 << 20, 1 << 40) << 10
         let usableBytes = files.compactMap(firstNumber).reduce(machineBytes, min)
-        self.init(budgetBytes: max(min(usableBytes / 2, 512 << 20), usableBytes / 32, Self.allowedBytes.lowerBound))
+        self.init(
+            budgetBytes: max(min(usableBytes / 2, 512 << 20), usableBytes / 32, Self.allowedBytes.lowerBound),
+            usableBytes: usableBytes)
     }
 }

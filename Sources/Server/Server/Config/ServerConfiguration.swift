@@ -284,9 +284,8 @@ extension ServerConfiguration {
         history.archiveInterval = GoLiteral.duration(text("archive-interval")) ?? 0
         tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
         tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))
-        memory =
-            settings.isGiven("memory-budget")
-            ? MemoryPlan(budgetBytes: count("memory-budget")) : MemoryPlan(read: hostEnvironment.readText)
+        memory = MemoryPlan(read: hostEnvironment.readText)
+        if settings.isGiven("memory-budget") { memory.budgetBytes = count("memory-budget") }
         limits.maxConnections = count("max-connections")
         limits.ioThreads = Int(text("io-threads"))
         limits.maxRequestBodyBytes = count("max-request-body-bytes")

@@ -32,8 +32,6 @@ struct ClientLoops: Sendable {
 
     let group: MultiThreadedEventLoopGroup
     let parts: [NIOLoopBound<Part>]
-    /// The part of the one memory budget that the peer port uses.
-    let replicaLoopBudget: NIOLoopBound<MemoryBudget>
     private let replicaLoop: any EventLoop
     private let isAttached: NIOLoopBoundBox<Bool>
 
@@ -43,24 +41,20 @@ struct ClientLoops: Sendable {
     /// Blocks until the loops are ready.
     ///
     /// - Parameter count: The number of connection loops.
-    init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, limits: HTTPServerLimits) throws {
-        let (shared, pool) = (
-            SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls), MemoryPool(maxBytes: limits.maxBufferedBytes)
-        )
+    init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, memory: MemoryPlan) throws {
+        let budget = MemoryBudget(maxBytes: memory.clientBytes, maxResponseBytes: memory.responseBytes)
+        let shared = SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls)
         let handlers = PrometheusHandlers(loopCount: count)
-        let makeBudget = { @Sendable (loop: any EventLoop) in MemoryBudget(pool: pool, loop: loop) }
-        let budget = try replicaLoop.submit { NIOLoopBound(makeBudget(replicaLoop), eventLoop: replicaLoop) }.wait()
         group = MultiThreadedEventLoopGroup(numberOfThreads: count, metricsDelegate: api.loopTurns)
         parts = try group.makeIterator().enumerated().map { number, loop in
             try loop.submit {
                 WorkerThread.nameCurrentThread("io-\(number)")
                 api.loopTurns.measureCurrentLoop(as: "connection-\(number)")
                 let router = ClientRouter(configuration: api, loop: loop, shared: shared, handlers: handlers)
-                let part = Part(loop: loop, router: router, budget: makeBudget(loop))
+                let part = Part(loop: loop, router: router, budget: budget)
                 return NIOLoopBound(part, eventLoop: loop)
             }.wait()
         }
-        replicaLoopBudget = budget
         self.replicaLoop = replicaLoop
         isAttached = .makeBoxSendingValue(false, eventLoop: replicaLoop)
     }
@@ -76,7 +70,6 @@ struct ClientLoops: Sendable {
     func attach(_ service: ReplicaService) throws(StorageError) {
         if isAttached.value { return }
         isAttached.value = true
-        service.observeClientMemory { [budget = replicaLoopBudget.value] in budget.isExhausted }
         for part in parts {
             let link = try service.link(to: part.eventLoop)
             part.eventLoop.execute {

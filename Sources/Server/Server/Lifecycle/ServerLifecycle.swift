@@ -66,7 +66,7 @@ final class ServerLifecycle: @unchecked Sendable {
         directory = DataDirectory(path: configuration.dataDirectory)
         restart = HealingRestart(configuration, arguments: arguments, environment: environment)
         scrubber = Scrubber(directory, interval: configuration.scrubIntervalNanoseconds) {
-            Logger(label: "storage").error("\($0); this member stops only if it has yet to apply that entry. Check its disk")
+            Logger(label: "storage").error("\($0)")
         }
     }
 
@@ -160,7 +160,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
         let (api, timeout, loopCount) = (api, configuration.requestTimeoutMilliseconds, connectionLoopCount)
-        let clients = try ClientLoops(count: loopCount, replicaLoop: loop, api: api, limits: limits(maxConnections: 0))
+        let clients = try ClientLoops(count: loopCount, replicaLoop: loop, api: api, memory: configuration.memory)
         self.clients = clients
         if loopCount > 1 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
         let handlers = try loop.submit { [loop] in
@@ -172,9 +172,10 @@ final class ServerLifecycle: @unchecked Sendable {
         let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
         if !configuration.isProxy, !configuration.listenPeerURLs.isEmpty {
             let limits = limits(maxConnections: descriptors.peers)
-            let listener = try loop.submit { [loop] in
+            let listener = try loop.submit { [loop, memory = configuration.memory] in
                 let listener = Listener(
-                    responder: handlers.value.peers, limits: limits, loop: loop, budget: clients.replicaLoopBudget.value)
+                    responder: handlers.value.peers, limits: limits, loop: loop,
+                    budget: MemoryBudget(maxBytes: memory.peerBytes))
                 listener.logRejectedHandshakes(endpoint: "peer")
                 listener.secondaryProtocol = PeerLinks.unavailable
                 self.peerListener = listener
@@ -232,8 +233,6 @@ final class ServerLifecycle: @unchecked Sendable {
         limits.maxConnections = maxConnections
         let v3 = api.v3
         if servesV3 { limits.largerBodies = (Array("/v3".utf8), v3.maxJSONBytes) }
-        // The largest request must fit: its buffer, which grows by doubling, and a copy.
-        limits.maxBufferedBytes = max(configuration.memory.clientBytes, 3 * v3.maxJSONBytes)
         return limits
     }
 

@@ -1,21 +1,17 @@
+import APICommon
 import NIOCore
 
-/// Buffers the messages of a stream until its caller has been authenticated, and then opens the real handler.
+/// Holds back the messages of a stream until its caller has been authenticated, and then opens the real handler.
 final class BufferedRequestStream: RequestStream {
     private let open: () -> any RequestStream
     private let responseStream: any ResponseStream
+    private let caller: V3Caller
     private var handler: (any RequestStream)?
     private var messages: [ByteBuffer] = []
-    private var bytes = 0
     private var isInputEnded = false
-    private var isPaused = false
 
-    /// At either limit, the client has to wait.
-    private static let maxMessages = 1000
-    private static let maxBytes = 1 << 20
-    private static let messageOverheadBytes = 160
-
-    init(_ responseStream: any ResponseStream, _ open: @escaping () -> any RequestStream) {
+    init(_ caller: V3Caller, _ responseStream: any ResponseStream, _ open: @escaping () -> any RequestStream) {
+        self.caller = caller
         self.responseStream = responseStream
         self.open = open
     }
@@ -23,22 +19,13 @@ final class BufferedRequestStream: RequestStream {
     func begin() {
         let handler = open()
         self.handler = handler
-        responseStream.chargeState(-bytes - messages.count * Self.messageOverheadBytes)
-        for message in messages { handler.receive(message) }
-        messages = []
-        if isPaused { responseStream.resumeRequests() }
+        for message in exchange(&messages, with: []) { handler.receive(responseStream.resume(message, of: caller)) }
         if isInputEnded { handler.inputEnded() }
     }
 
     func receive(_ message: ByteBuffer) {
         if let handler { return handler.receive(message) }
-        bytes += message.readableBytes
-        responseStream.chargeState(message.readableBytes + Self.messageOverheadBytes)
-        // Copy the message: a slice would retain the whole read buffer.
-        messages.append(ByteBuffer(bytes: message.readableBytesView))
-        guard !isPaused, messages.count >= Self.maxMessages || bytes >= Self.maxBytes else { return }
-        isPaused = true
-        responseStream.pauseRequests()
+        if let held = responseStream.holdBack(message, of: caller) { messages.append(held) }
     }
 
     func inputEnded() {
@@ -47,4 +34,31 @@ final class BufferedRequestStream: RequestStream {
     }
 
     func responsesBecameWritable() { handler?.responsesBecameWritable() }
+}
+
+extension ResponseStream {
+    /// Pauses the requests after one that has to wait. Returns nil, and ends the call, if that is beyond the caller's share.
+    func holdBack(_ message: ByteBuffer, of caller: V3Caller) -> ByteBuffer? {
+        guard caller.keep(message.readableBytes) else {
+            abort(.tooManyRequests, caller)
+            return nil
+        }
+        pauseRequests()
+        // A slice would retain the whole read buffer.
+        return ByteBuffer(bytes: message.readableBytesView)
+    }
+
+    /// Undoes `holdBack`.
+    func resume(_ message: ByteBuffer, of caller: V3Caller) -> ByteBuffer {
+        caller.drop(message.readableBytes)
+        resumeRequests()
+        return message
+    }
+
+    /// Cancels the call's work, and ends it.
+    func abort(_ error: V3Error?, _ caller: V3Caller) {
+        if let error { caller.recordEnd(error) }
+        caller.cancel()
+        finish(error)
+    }
 }

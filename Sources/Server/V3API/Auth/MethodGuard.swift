@@ -57,7 +57,7 @@ private final class AuthorizingRequestStream: RequestStream {
         self.method = method
         self.caller = caller
         self.responseStream = responseStream
-        handler = BufferedRequestStream(responseStream, open)
+        handler = BufferedRequestStream(caller, responseStream, open)
     }
 
     func receive(_ message: ByteBuffer) { if start() { handler.receive(message) } }

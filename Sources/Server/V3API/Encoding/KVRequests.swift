@@ -1,6 +1,5 @@
 import APICommon
 import Algorithms
-import GRPCTransport
 import MVCC
 import NIOCore
 
@@ -40,21 +39,6 @@ enum KVRequests {
         // Ascending key order needs no sorting; any other order does.
         request.order = target == .key ? (order == .ascending ? .none : order) : (order == .none ? .ascending : order)
         return (request, isSerializable)
-    }
-
-    /// Classifies a range request for admission control, without fully decoding it.
-    static func callClass(_ message: ByteBuffer) -> CallClass {
-        var kind = CallClass.consensus
-        var reader = ProtobufReader(message)
-        while let (field, value) = try? reader.next() {
-            switch field {
-            case 2 where value.message.readableBytes > 0: kind = .largeResponse
-            case 7 where value.isTrue && kind == .consensus: kind = .local
-            case 9 where value.isTrue: return .consensus
-            default: break
-            }
-        }
-        return kind
     }
 
     static func put(_ message: ByteBuffer) throws(V3Error) -> PutRequest {
@@ -104,6 +88,8 @@ struct TxnRequest {
     private(set) var writes: Bool
     /// Whether it contains a put, which is rejected when the store is out of space.
     private(set) var puts: Bool
+    /// The approximate memory of its operations, without their keys and values.
+    let overheadBytes: Int
 
     /// The nesting limit for transactions.
     private static let maxDepth = 32
@@ -114,6 +100,7 @@ struct TxnRequest {
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
         (writes, puts) = (summary.writes, summary.puts)
+        overheadBytes = 256 * (limits.maxTotalTxnOps - summary.operationsLeft)
         isSerializable = summary.ranges > 0 && summary.ranges == summary.serializable
     }
 

@@ -6,14 +6,11 @@ import NIOCore
 struct ReadEncoder {
     private(set) var body = ByteBuffer()
     private let header: V3Header
-    private let maxTxnBytes: Int
     /// The starts of the nested messages that are open.
     private var starts: [Int] = []
     private var isInRange = false
 
-    /// - Parameter maxTxnBytes: No further range begins beyond this size. A small transaction can read the same keys thousands of
-    ///   times, whereas one range is no larger than the store.
-    init(_ header: V3Header, maxTxnBytes: Int) { (self.header, self.maxTxnBytes) = (header, maxTxnBytes) }
+    init(_ header: V3Header) { self.header = header }
 
     mutating func write(_ page: ReadPage) throws(V3Error) {
         body.reserveCapacity(minimumWritableBytes: page.bytes + 64)
@@ -23,7 +20,6 @@ struct ReadEncoder {
                 beginOperation(field: 4, V3Header())
                 body.writeField(2, succeeded)
             case .range(let found, let isLast):
-                guard isInRange || body.readableBytes <= maxTxnBytes else { throw .readTooLarge }
                 if !isInRange { beginOperation(field: 1, .inner(header.revision)) }
                 isInRange = !isLast
                 body.writeRange(found, isLast: isLast)

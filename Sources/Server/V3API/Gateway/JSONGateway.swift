@@ -1,4 +1,5 @@
 import APICommon
+import Background
 import Crypto
 import FoundationEssentials
 import GoCompat
@@ -27,13 +28,13 @@ package final class JSONGateway {
         guard request.verb == .post else {
             if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
                 let caller = Self.caller(request, token: socket.token)
-                caller.follow(exchange)
+                follow(exchange, as: caller)
                 return admit(caller, on: exchange) { [self] in upgradeToWebSocket(method, open, socket, caller, on: exchange) }
             }
             return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
         }
         let caller = Self.caller(request)
-        caller.follow(exchange)
+        follow(exchange, as: caller)
         if case .tooLarge = request.bodyState {
             let limits = services.context.limits
             let leastBytes = max(HTTPServerLimits().maxBodyBytes, limits.maxJSONBytes)
@@ -45,6 +46,12 @@ package final class JSONGateway {
             case .stream(let open): stream(method, open, body, caller, on: exchange)
             }
         }
+    }
+
+    private func follow(_ exchange: HTTPExchange, as caller: V3Caller) {
+        caller.follow(exchange)
+        caller.responseCopies = Self.responseCopies
+        if !caller.token.isEmpty { exchange.account.identify(as: services.context.gate.knownUser(of: caller.token)) }
     }
 
     private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
@@ -123,6 +130,8 @@ package final class JSONGateway {
     private func begin(
         _ stream: JSONStream, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ decoder: JSONRequestDecoder
     ) -> JSONStreamInput {
+        // A stream may never end. Its input charges what it keeps.
+        decoder.caller.account?.release(.request)
         let input = JSONStreamInput(decoder, stream)
         decoder.exchange.onClose { [caller = decoder.caller] in
             caller.cancel()
@@ -137,30 +146,33 @@ package final class JSONGateway {
     private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, to caller: V3Caller, on exchange: HTTPExchange) {
         let count = response.readableBytes
         if count <= Self.maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
-        // The request may have taken effect, which a timeout error allows for.
-        guard caller.reservation != nil || exchange.account.maySend(count) else { return reject(exchange, .timedOut) }
-        exchange.hold(caller.reservation.take())
+        guard exchange.isOpen else { return }
+        // A read has reserved this. Another request may have taken effect, which both errors allow for.
+        if exchange.account[.response] == 0 {
+            let bytes = count * Self.responseCopies
+            guard bytes <= exchange.account.budget.maxResponseBytes else { return reject(exchange, .appliedResponseTooLarge) }
+            guard exchange.account.charge(.response, bytes) else { return reject(exchange, .timedOut) }
+        }
         // The response exists now, so a half-close no longer needs to cancel the call.
         exchange.onInputClosed {}
         let report = caller.report.take()
         // The report must not keep the response, which the memory budget stops counting once it is converted.
         report?.summarize()
+        let withdraw = BackgroundPool.requests.run(from: exchange.account.turn, on: exchange.eventLoop) {
+            json.encodeResponse(response)
+        } completion: { text in
+            if exchange.isOpen { exchange.respond(.ok, .json, body: text.get(), sent: { report?.finish() }) }
+        }
         exchange.onClose {
+            withdraw()
             caller.cancel()
             report?.finish()
-        }
-        let charge = exchange.account.budget.cappedCharge(response.allocatedBytes)
-        exchange.chargeBuffered(charge)
-        // The decoded message, and two copies of its base64.
-        exchange.runOffLoop(reserving: 4 * count, for: .responseEncoding, of: caller) {
-            json.encodeResponse(response)
-        } then: { text in
-            exchange.chargeBuffered(-charge)
-            exchange.respond(.ok, .json, body: text, sent: { report?.finish() })
         }
     }
 
     private static let maxOnLoopBytes = 32 << 10
+    /// The message, its decoded form, and two copies of its base64.
+    private static let responseCopies = 5
 
     package static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
         let caller = V3Caller(
@@ -196,7 +208,7 @@ package final class JSONGateway {
         let stream = JSONStream(exchange, caller, method.json, socket: session)
         let input = begin(stream, open, decoder)
         session.onMessage = { [weak input] in input?.add(text: $0) }
-        session.onClose = { [weak stream] in stream?.abort(nil) }
+        session.onClose = { [weak stream] in stream?.abort(nil, caller) }
         exchange.switchProtocols(fields: socket.writeFields, handlers: session.makeHandlers())
     }
 }

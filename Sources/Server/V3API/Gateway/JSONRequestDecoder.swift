@@ -58,12 +58,13 @@ struct JSONRequestDecoder {
 
     private func parseOffLoop(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
         let (json, isStream, limits) = (json, isStream, context.limits)
-        // Copies of the text, and the objects of its tokens.
-        let bytes = 4 * text.readableBytes + min(64 * text.readableBytes, 80 * limits.maxJSONTokens)
-        exchange.runOffLoop(reserving: bytes, for: .requestDecoding, of: caller) {
-            Self.parse(text, json, isStream: isStream, limits)
-        } then: { decoded in
-            then(decoded)
+        caller.waitForTurn(at: context.shared.parsers, on: context.loop) { permit in
+            BackgroundPool.requests.run(from: caller.turn, on: context.loop) {
+                Self.parse(text, json, isStream: isStream, limits)
+            } completion: { decoded in
+                extendLifetime(permit)
+                if exchange.isOpen { then(decoded.get()) }
+            }
         }
     }
 
@@ -82,27 +83,5 @@ struct JSONRequestDecoder {
             }
         }
         return .success(messages)
-    }
-}
-
-extension HTTPExchange {
-    /// Runs `work` on the thread pool as soon as the memory budget has `bytes` for it.
-    ///
-    /// - Parameter then: Called on the event loop, unless the exchange has ended.
-    func runOffLoop<Value: Sendable>(
-        reserving bytes: Int, for purpose: MemoryReservation.Purpose, of caller: V3Caller,
-        _ work: @escaping @Sendable () -> Value,
-        then: @escaping (Value) -> Void
-    ) {
-        var reservation = Optional(MemoryReservation(in: account.budget, for: purpose, address: caller.address))
-        let wait = caller.beginWait { reservation = nil }
-        let run = {
-            caller.endWait(wait)
-            BackgroundPool.requests.run(on: eventLoop, work) { result in
-                reservation = nil
-                if isOpen { then(result.get()) }
-            }
-        }
-        if reservation?.grow(to: bytes, resume: run) == true { run() }
     }
 }

@@ -1,4 +1,5 @@
 import APICommon
+import Algorithms
 import HTTPTransport
 import NIOCore
 
@@ -20,12 +21,11 @@ final class JSONStream: ResponseStream {
     /// Bytes passed to the connection but not yet written to the socket.
     private var unsentBytes = 0
     private var wasFull = false
-    private var isRetryScheduled = false
     /// The calls of `pauseRequests` without a `resumeRequests`.
     private var pauses = 0
 
     /// Above this, the replica produces no more events and the client's requests wait. The memory budget closes a stalled client.
-    private static let highWatermark = 256 << 10
+    private static let highWatermark = 64 << 10
     /// The memory budget sees responses only once they are flushed, so no more than this is batched.
     private static let maxUnflushedBytes = 16 << 10
 
@@ -38,17 +38,8 @@ final class JSONStream: ResponseStream {
     }
 
     var isWritable: Bool {
-        guard unsentBytes + pending.readableBytes < Self.highWatermark else {
-            wasFull = true
-            return false
-        }
-        if exchange.account.mayStream { return true }
-        if isRetryScheduled { return false }
-        isRetryScheduled = true
-        exchange.account.budget.retryLater { [weak self] in
-            self?.isRetryScheduled = false
-            self?.resume()
-        }
+        if unsentBytes + pending.readableBytes < Self.highWatermark { return true }
+        wasFull = true
         return false
     }
 
@@ -63,7 +54,19 @@ final class JSONStream: ResponseStream {
         exchange.eventLoop.execute { stream.value.input?.feed() }
     }
 
-    func chargeState(_ bytes: Int) { exchange.chargeState(bytes) }
+    var eventFormat: JSONTranscoder? { json }
+
+    func send(_ message: ByteBuffer, events: [OutputPiece]) {
+        flush()
+        if hasEnded { return }
+        caller.recordSent(message)
+        begin(.ok)
+        // The events are the last field.
+        let start = #"{"result":\#(String(buffer: json.encodeResponse(message)).dropLast()),"events":["#
+        var pieces = [OutputPiece(ByteBuffer(string: start))] + events.interspersed(with: OutputPiece(ByteBuffer(string: ",")))
+        pieces.append(OutputPiece(ByteBuffer(string: socket == nil ? "]}}\n" : "]}}")))
+        push(pieces)
+    }
 
     func send(_ message: ByteBuffer) {
         if hasEnded { return }
@@ -72,14 +75,11 @@ final class JSONStream: ResponseStream {
         pending.writeStaticString("{\"result\":")
         pending.writeImmutableBuffer(text)
         pending.writeStaticString(socket == nil ? "}\n" : "}")
-        if socket != nil { pushPending() }
-        if unsentBytes + pending.readableBytes > Self.maxUnflushedBytes { flush() }
+        if socket != nil || unsentBytes + pending.readableBytes > Self.maxUnflushedBytes { flush() }
     }
 
     func flush() {
-        if hasEnded { return }
-        if socket != nil { return exchange.flush() }
-        if pending.readableBytes == 0 { return }
+        if hasEnded || pending.readableBytes == 0 { return }
         begin(.ok)
         pushPending()
     }
@@ -96,13 +96,6 @@ final class JSONStream: ResponseStream {
         exchange.endStream()
     }
 
-    /// Ends the call from the transport's side: its handler is cancelled first.
-    func abort(_ error: V3Error?) {
-        if let error { caller.recordEnd(error) }
-        caller.cancel()
-        finish(error)
-    }
-
     /// Marks the stream as ended and releases its handlers.
     func close() {
         hasEnded = true
@@ -117,17 +110,15 @@ final class JSONStream: ResponseStream {
         exchange.startStream(status, .json)
     }
 
-    private func pushPending() {
-        let chunk = pending
-        pending = ByteBuffer()
-        let count = chunk.readableBytes
+    private func pushPending() { push([OutputPiece(Swift.exchange(&pending, with: ByteBuffer()))]) }
+
+    /// Sends one HTTP chunk or WebSocket frame.
+    private func push(_ pieces: [OutputPiece]) {
+        let count = pieces.reduce(0) { $0 + $1.bytes.readableBytes }
+        let header = socket == nil ? [] : [OutputPiece(WebSocketSession.textHeader(length: count))]
         unsentBytes += count
         let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        if let socket {
-            socket.send(text: chunk) { stream.value.didSend(count) }
-        } else {
-            exchange.send(chunk) { isSent in if isSent { stream.value.didSend(count) } }
-        }
+        exchange.send(header + pieces) { isSent in if isSent { stream.value.didSend(count) } }
     }
 
     private func didSend(_ count: Int) {

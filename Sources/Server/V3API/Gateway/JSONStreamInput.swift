@@ -29,7 +29,7 @@ final class JSONStreamInput {
 
     /// Adds a WebSocket message.
     func add(text: ByteBuffer) {
-        exchange.chargeBuffered(text.allocatedBytes)
+        exchange.chargeInput(text.allocatedBytes)
         texts.append(text)
         feed()
     }
@@ -74,19 +74,18 @@ final class JSONStreamInput {
         releaseMessages()
         messages = requests[...]
         messageBytes = requests.reduce(0) { $0 + $1.allocatedBytes + MemoryLayout<ByteBuffer>.stride }
-        exchange.chargeBuffered(messageBytes)
-        guard exchange.account.mayBuffer(0) else { return stream.abort(.tooManyRequests) }
+        exchange.chargeInput(messageBytes)
         feed()
     }
 
     private func releaseMessages() {
-        exchange.chargeBuffered(-messageBytes)
+        exchange.chargeInput(-messageBytes)
         (messages, messageBytes) = ([], 0)
     }
 
     private func putBack(_ text: ByteBuffer) {
         if text.readableBytes == 0 { return }
-        exchange.chargeBuffered(text.allocatedBytes)
+        exchange.chargeInput(text.allocatedBytes)
         texts.prepend(text)
     }
 
@@ -97,10 +96,10 @@ final class JSONStreamInput {
         putBack(rest)
         decoder.decode(batch) { [self] decoded in
             isDecoding = false
-            exchange.chargeBuffered(-text.allocatedBytes)
+            exchange.chargeInput(-text.allocatedBytes)
             switch decoded {
             case .success(let requests): enqueue(requests)
-            case .failure(let error): stream.abort(error)
+            case .failure(let error): stream.abort(error, decoder.caller)
             }
         }
     }

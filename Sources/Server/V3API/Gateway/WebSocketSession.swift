@@ -40,10 +40,12 @@ final class WebSocketSession: ChannelInboundHandler {
         return [WebSocketFrameEncoder(), ByteToMessageHandler(decoder), self]
     }
 
-    /// Queues a text message until the exchange is flushed. `sent` is called once it has been written to the socket.
-    func send(text: ByteBuffer, sent: @escaping @Sendable () -> Void) {
-        guard let context else { return }
-        context.write(wrapOutboundOut(WebSocketFrame(fin: true, opcode: .text, data: text))).whenSuccess { _ in sent() }
+    /// The header of a text frame  (RFC 6455 §5.2). NIOWebSocket takes only a payload in one piece.
+    static func textHeader(length: Int) -> ByteBuffer {
+        if length < 126 { return ByteBuffer(bytes: [0x81, UInt8(length)]) }
+        var header = ByteBuffer(bytes: [0x81, length <= UInt16.max ? 126 : 127])
+        if length <= UInt16.max { header.writeInteger(UInt16(length)) } else { header.writeInteger(UInt64(length)) }
+        return header
     }
 
     func sendClose() {
@@ -91,8 +93,7 @@ final class WebSocketSession: ChannelInboundHandler {
         let bytes = decoderBytes + (fragments?.allocatedBytes ?? 0)
         let growth = bytes - chargedBytes
         chargedBytes = bytes
-        exchange.chargeBuffered(growth)
-        if growth > 0, !exchange.account.mayBuffer(0) { fail(.messageTooLarge) }
+        exchange.chargeInput(growth)
     }
 
     private func fail(_ code: WebSocketErrorCode) {

@@ -43,6 +43,7 @@ final class AuthService {
     // MARK: Tokens
 
     func authenticate(_ request: Etcdserverpb_AuthenticateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
         // Catch up first, so that a user added through another member is known here.
         caller.catchUp(context.kv, withdrawingFrom: context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }

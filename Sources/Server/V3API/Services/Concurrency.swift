@@ -22,15 +22,31 @@ final class Concurrency {
     func read(
         _ request: RangeRequest, _ caller: V3Caller, _ body: @escaping (Result<(KeyValue?, revision: Int64), V3Error>) -> Void
     ) {
-        context.traffic.count(.range(request), by: caller)
-        context.read(.range(request), isSerializable: false, caller) { result in
-            switch result {
-            case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
-            case .done: body(.failure(.malformed))
-            case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
-            case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
-            case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+        whenAllowed(.range(request), caller, else: body) { [context] in
+            context.traffic.count(.range(request), by: caller)
+            context.read(.range(request), isSerializable: false, caller) { result in
+                switch result {
+                case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
+                case .done: body(.failure(.malformed))
+                case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
+                case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
+                case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+                }
             }
+        }
+    }
+
+    /// Runs `proceed` if the caller has the permissions, now or once this member has caught up.
+    private func whenAllowed<Value>(
+        _ operation: Operation, _ caller: V3Caller, else reject: @escaping (Result<Value, V3Error>) -> Void,
+        _ proceed: @escaping () -> Void
+    ) {
+        let isAllowed = { [context] in context.authorizer.mayStillRead(caller, operation) }
+        if isAllowed() { return proceed() }
+        context.authorizer.catchUp(for: caller) {
+            reject(.failure($0))
+        } then: {
+            if isAllowed() { proceed() } else { reject(.failure(V3Error.permissionDenied.withoutCode)) }
         }
     }
 
@@ -43,14 +59,7 @@ final class Concurrency {
         // The transaction repeats the key and the value.
         context.lockWrites.enter(caller, on: context.loop, bytes: 1024 + 4 * caller.trace.requestBytes) { [self] place in
             // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
-            let isAllowed = { [context] in context.authorizer.mayStillRead(caller, .txn(txn)) }
-            if isAllowed() { return propose(txn, caller, holding: place, body) }
-            context.authorizer.catchUp(for: caller) {
-                body(.failure($0))
-            } then: { [self] in
-                guard isAllowed() else { return body(.failure(V3Error.permissionDenied.withoutCode)) }
-                propose(txn, caller, holding: place, body)
-            }
+            whenAllowed(.txn(txn), caller, else: body) { self.propose(txn, caller, holding: place, body) }
         }
     }
 
@@ -200,6 +209,11 @@ final class Concurrency {
     static func prefix(_ name: [UInt8]) -> [UInt8] { name + [UInt8(ascii: "/")] }
 }
 
+extension KeyRange {
+    /// A call has paid for a watch of an ordinary key, so that it cannot lose its place in a queue for lack of memory.
+    fileprivate var excessBytes: Int { max(0, watchBytes - 2048) }
+}
+
 extension KeyRange.End {
     /// The end of the range of all keys that start with `prefix`.
     static func end(ofPrefix prefix: [UInt8]) -> KeyRange.End {
@@ -231,6 +245,10 @@ final class KeyWatch: MVCCWatchSink {
     static func start(
         _ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool
     ) {
+        guard caller.keep(range.excessBytes) else {
+            _ = handler(.ended(.tooManyRequests))
+            return
+        }
         let watch = KeyWatch(context, range, caller, handler)
         let stream = context.kv.openWatches(watch)
         watch.stream = stream
@@ -248,7 +266,7 @@ final class KeyWatch: MVCCWatchSink {
     }
 
     private func stop() {
-        handler = nil
+        if handler.take() != nil { caller.drop(range.excessBytes) }
         if let stream { context.kv.close(stream) }
         stream = nil
     }

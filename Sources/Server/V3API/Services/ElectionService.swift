@@ -20,6 +20,7 @@ final class ElectionService {
     }
 
     func campaign(_ request: V3electionpb_CampaignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
         let (name, value) = (Array(request.name), Array(request.value))
         context.resolveLease(request.lease, caller) { [self] result in
             switch result {
@@ -103,21 +104,23 @@ final class ObserveCall: RequestStream {
     private let caller: V3Caller
     private let responseStream: any ResponseStream
     private var prefix: [UInt8]?
-    /// The latest value while the client is not reading. Intermediate values are skipped so that they do not accumulate.
-    private var unsent: (state: KeyValue, revision: Int64)?
+    private let admission: EventAdmission
+    /// Whether a value could not be sent. The call then keeps and watches nothing, and reads the latest value when it can send.
+    private var isBehind = false
 
     init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
         self.context = context
         concurrency = Concurrency(context)
         self.caller = caller
         self.responseStream = responseStream
+        admission = EventAdmission(caller, responseStream, loop: context.loop)
     }
 
     func receive(_ message: ByteBuffer) {
         guard prefix == nil else { return }
         do throws(V3Error) {
             prefix = Concurrency.prefix(Array(try V3electionpb_LeaderRequest(decoding: message).name))
-            responseStream.chargeState(3 * message.readableBytes)
+            guard caller.keepRequest() else { throw .tooManyRequests }
             readLeader()
         } catch {
             responseStream.finish(error)
@@ -131,13 +134,13 @@ final class ObserveCall: RequestStream {
             case .failure(let error): responseStream.finish(error)
             case .success((nil, let revision)): waitForCandidate(prefix, since: revision + 1)
             case .success((let state?, let revision)):
-                send(state, revision)
-                watchLeader(state.key, since: revision + 1)
+                if send(state, revision) { watchLeader(state.key, since: revision + 1) }
             }
         }
     }
 
     private func waitForCandidate(_ prefix: [UInt8], since: Int64) {
+        admission.release()
         KeyWatch.start(context, KeyRange(prefix, .end(ofPrefix: prefix)), since: since, caller) { [self] update in
             switch update {
             case .ended(let error):
@@ -148,8 +151,7 @@ final class ObserveCall: RequestStream {
                 return false
             case .event(let event, _):
                 if event.isDeletion { return true }
-                send(event.state, event.state.modified)
-                watchLeader(event.state.key, since: event.state.modified + 1)
+                if send(event.state, event.state.modified) { watchLeader(event.state.key, since: event.state.modified + 1) }
                 return false
             }
         }
@@ -169,26 +171,20 @@ final class ObserveCall: RequestStream {
                     readLeader()
                     return false
                 }
-                send(event.state, revision)
-                return true
+                return send(event.state, revision)
             }
         }
     }
 
-    func responsesBecameWritable() {
-        guard let (state, revision) = unsent else { return }
-        unsent = nil
-        send(state, revision)
-    }
+    func responsesBecameWritable() { if exchange(&isBehind, with: false) { readLeader() } }
 
-    private func send(_ state: KeyValue, _ revision: Int64) {
-        guard responseStream.isWritable else {
-            unsent = (state, revision)
-            return
-        }
-        unsent = nil
+    private func send(_ state: KeyValue, _ revision: Int64) -> Bool {
+        isBehind = !admission.admits(state.bytes, orResumes: self)
+        if isBehind { return false }
         responseStream.send(.leader(state, context.header(revision)))
         responseStream.flush()
+        admission.release()
+        return true
     }
 }
 

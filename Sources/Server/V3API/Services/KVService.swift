@@ -1,4 +1,5 @@
 import APICommon
+import HTTPTransport
 import MVCC
 import NIOCore
 import ReplicaCore
@@ -70,7 +71,7 @@ final class KVService {
             kv.withdraw(token)
             finish(nil)
         }
-        context.kv.readAll(ReadCursor(.range(count), client: caller.address), isSerializable: true) {
+        context.kv.readAll(ReadCursor(.range(count), client: caller.turn), isSerializable: true) {
             token = $0
         } completion: { result in
             timer.cancel()
@@ -103,6 +104,12 @@ final class KVService {
         do throws(V3Error) {
             let request = try TxnRequest(message, limits: context.limits)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
+            if request.overheadBytes > 1024 {
+                let bytes = MemoryAccount.requestCopies * message.readableBytes + request.overheadBytes
+                // A slice would retain the whole read buffer.
+                let kept = message.readableBytes < 16 << 10 ? ByteBuffer(bytes: message.readableBytesView) : message
+                guard caller.reserve(.request, bytes, orLater: { self.txn(kept, caller, completion) }) else { return }
+            }
             guard request.writes else {
                 context.noteRequest(.txn(request.txn), isReadOnly: true, by: caller)
                 return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)

@@ -193,8 +193,9 @@ final class KeepAliveCall: RequestStream {
             try context.authorize(caller, isAuthenticated ? .anyone : .authenticatedUser)
             let sequence = firstSequence + pending.count
             pending.append(PendingRenewal(lease: lease))
-            responseStream.chargeState(Self.bytesPerRequest)
-            if !isPaused, pending.count >= Self.maxPending || context.leaseChanges.isFull {
+            // The first request is part of the call, so a lease is renewed even if its caller has used up its share.
+            let hasRoom = pending.count == 1 || caller.keep(Self.bytesPerRequest)
+            if !isPaused, !hasRoom || pending.count >= Self.maxPending || context.leaseChanges.isFull {
                 isPaused = true
                 responseStream.pauseRequests()
             }
@@ -226,7 +227,7 @@ final class KeepAliveCall: RequestStream {
         while let next = pending.first, let seconds = next.seconds {
             pending.removeFirst()
             firstSequence += 1
-            responseStream.chargeState(-Self.bytesPerRequest)
+            caller.drop(Self.bytesPerRequest)
             var response = ByteBuffer(header: context.header)
             response.writeField(2, next.lease)
             response.writeField(3, seconds)

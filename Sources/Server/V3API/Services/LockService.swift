@@ -18,6 +18,7 @@ final class LockService {
     }
 
     func lock(_ request: V3lockpb_LockRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
         let name = Array(request.name)
         context.resolveLease(request.lease, caller) { [self] result in
             switch result {

@@ -6,8 +6,8 @@ import ReplicaCore
 
 /// Receives the pages of a `PagedRead`.
 protocol PageConsumer: AnyObject {
-    /// The memory that the consumer expects to need for the whole read, given its next page.
-    func bytesNeeded(with page: ReadPage) -> Int
+    /// Whether it sends each page on its own, instead of keeping all.
+    var isStream: Bool { get }
     /// Forgets all pages, because the read starts again.
     func reset() throws(V3Error)
     /// - Returns: False to pause the read until `readNextPage` is called.
@@ -17,15 +17,20 @@ protocol PageConsumer: AnyObject {
 
 /// Takes the `ReadCursor` of a client's call through its steps, within the memory budget.
 ///
-/// The size of a response is unknown until its first page is read. If it does not fit, the read gives up its pages, waits without
-/// holding anything, and starts again. That repeats only when the size has doubled, so every read ends.
+/// A read is charged for each page that it keeps. If one does not fit, it gives up all, and reads on only to learn its size. Then it
+/// waits for that without holding anything, and starts again.
 final class PagedRead {
     let cursor: ReadCursor
     private let context: ServiceContext
     private let caller: V3Caller
     private let consumer: any PageConsumer
-    /// The size with which the read was last admitted.
-    private var admittedBytes = 32 << 10
+    /// The memory for the pages so far, and for those up to the end of the last whole range.
+    private var size = (bytes: 0, ofEndedRanges: 0)
+    private var isMeasuring = false
+    /// The size for which the read has waited.
+    private var admittedBytes = 0
+    /// Whether a stream has sent keys, and so cannot start again.
+    private var hasSent = false
 
     init(_ operation: Operation, _ context: ServiceContext, _ caller: V3Caller, _ consumer: any PageConsumer) {
         (cursor, self.context, self.caller, self.consumer) = (caller.makeCursor(operation), context, caller, consumer)
@@ -42,7 +47,14 @@ final class PagedRead {
         context.withdraw(token, onCancelOf: caller)
     }
 
-    func readNextPage() { start(isSerializable: true) }
+    func readNextPage() {
+        if hasSent, !caller.reserve(.response, cursor.pageLimit.bytes, orLater: readNextPage) {
+            // The wait has no limit, and must not delay a compaction.
+            cursor.pin = nil
+            return
+        }
+        start(isSerializable: true)
+    }
 
     private func attempt(_ body: () throws(V3Error) -> Void) {
         do { try body() } catch { consumer.fail(error) }
@@ -52,30 +64,53 @@ final class PagedRead {
         let (page, revision) = try result.get()
         if case .restart = page.pieces.first {
             try consumer.reset()
+            (size, isMeasuring) = ((0, 0), false)
             return readNextPage()
         }
-        guard page.cursorBytes <= context.budget.maxBytes else { throw .readTooLarge }
-        let bytes = consumer.bytesNeeded(with: page) + page.cursorBytes
-        // One key does not wait behind the lists of slow readers, unless memory is exhausted.
-        let isOneKey = if case .range(let request) = cursor.operation { request.range.end == .single } else { false }
-        if bytes > 2 * admittedBytes, !isOneKey || context.budget.isExhausted {
-            admittedBytes = bytes
-            // The transport keeps it until the response is sent.
-            caller.reservation = MemoryReservation(in: context.budget, for: .forResponse(bytes: bytes), address: caller.address)
-            if caller.reservation?.grow(to: bytes, resume: readNextPage) == false {
-                _ = cursor.restart()
-                return try consumer.reset()
-            }
+        guard context.authorizer.mayStillRead(caller, cursor.operation) else { throw .permissionDenied }
+        let bytes = try addSize(of: page)
+        guard !isMeasuring, hasRoom(for: bytes) else { return try waitForRoom(for: bytes, after: page) }
+        let wantsMore = try consumer.add(page, revision: revision)
+        if consumer.isStream, page.bytes > 0 {
+            hasSent = true
+            caller.account?.charge(.response, page.cursorBytes)
         }
-        let hasRoom = caller.reservation?.grow(to: bytes) { [self] in
-            attempt { () throws(V3Error) in try deliver(page, revision) }
-        }
-        if hasRoom != false { try deliver(page, revision) }
+        if wantsMore, !page.isLast { readNextPage() }
     }
 
-    private func deliver(_ page: ReadPage, _ revision: Int64) throws(V3Error) {
-        guard context.authorizer.mayStillRead(caller, cursor.operation) else { throw .permissionDenied }
-        if try consumer.add(page, revision: revision), !page.isLast { readNextPage() }
+    /// Returns the memory that the read needs with this page.
+    private func addSize(of page: ReadPage) throws(V3Error) -> Int {
+        let (budget, earlierRanges) = (context.budget, size.ofEndedRanges)
+        size.bytes = (consumer.isStream ? 0 : size.bytes) + (page.bytes + 32 * page.pieces.count) * caller.responseCopies
+        for case .range(let found, let isLast) in page.pieces {
+            // A small transaction can read the same keys thousands of times, whereas one range is no larger than the store.
+            guard earlierRanges <= budget.maxBytes else { throw .readTooLarge }
+            // A key has less overhead in protobuf than in the page.
+            size.bytes -= 96 * found.keyValues.count
+            if isLast { size.ofEndedRanges = size.bytes }
+        }
+        guard page.cursorBytes <= budget.maxBytes, size.bytes <= budget.maxResponseBytes else { throw .readTooLarge }
+        return size.bytes + page.cursorBytes
+    }
+
+    private func hasRoom(for bytes: Int) -> Bool {
+        guard bytes > MemoryAccount.smallResponseBytes, let account = caller.account, !account.reserve(.response, bytes) else {
+            return true
+        }
+        // The keys may have grown during the wait, and every read must end.
+        return (hasSent || bytes <= admittedBytes / 4 * 5) && account.charge(.response, bytes)
+    }
+
+    private func waitForRoom(for bytes: Int, after page: ReadPage) throws(V3Error) {
+        if hasSent { throw .timedOut }
+        try consumer.reset()
+        caller.account?.release(.response)
+        // A sort cannot go on without its memory, so it asks for twice as much each time.
+        isMeasuring = !page.isLast && !consumer.isStream && page.cursorBytes == 0
+        if isMeasuring { return readNextPage() }
+        _ = cursor.restart()
+        (size, admittedBytes) = ((0, 0), page.cursorBytes > 0 ? 2 * bytes : bytes)
+        if caller.reserve(.response, admittedBytes, orLater: readNextPage) { readNextPage() }
     }
 }
 
@@ -89,12 +124,12 @@ final class UnaryReadResponse: PageConsumer {
         (self.context, self.completion) = (context, completion)
     }
 
-    func bytesNeeded(with page: ReadPage) -> Int { (encoder?.body.readableBytes ?? 0) + page.bytes + page.expectedBytes }
+    var isStream: Bool { false }
     func reset() { encoder = nil }
     func fail(_ error: V3Error) { completion(.failure(error)) }
 
     func add(_ page: ReadPage, revision: Int64) throws(V3Error) -> Bool {
-        if encoder == nil { encoder = ReadEncoder(context.header(revision), maxTxnBytes: context.budget.maxBytes) }
+        if encoder == nil { encoder = ReadEncoder(context.header(revision)) }
         try encoder?.write(page)
         if page.isLast, let body = encoder.take()?.body { completion(.success(body)) }
         return true
@@ -123,6 +158,7 @@ final class RangeStreamCall: RequestStream, PageConsumer {
     func receive(_ message: ByteBuffer) {
         guard !exchange(&hasRequest, with: true) else { return }
         do throws(V3Error) {
+            guard caller.keepRequest() else { throw .tooManyRequests }
             let (request, isSerializable) = try KVRequests.range(message)
             try context.authorizer.checkPermissions(of: caller, to: .range(request))
             context.noteRequest(.range(request), isReadOnly: true, by: caller)
@@ -149,8 +185,7 @@ final class RangeStreamCall: RequestStream, PageConsumer {
         return paused.take()
     }
 
-    /// Later pages are paced by `isWritable`.
-    func bytesNeeded(with page: ReadPage) -> Int { sentKeys == 0 ? page.bytes : 0 }
+    var isStream: Bool { true }
     func reset() throws(V3Error) { if sentKeys > 0 { throw .compacted } }
     func fail(_ error: V3Error) { responseStream.finish(error) }
 

@@ -1,5 +1,6 @@
 import APICommon
 import DequeModule
+import HTTPTransport
 import MVCC
 import NIOCore
 import ReplicaCore
@@ -12,29 +13,26 @@ final class WatchCall: RequestStream, GuardedCall {
         /// The watch ID that the client sees.
         let id: Int64
         let isFragmented: Bool
-        let wantsPrevious: Bool
+        let options: MVCCWatch
         /// Whether it has lost its permission, and is being cancelled.
         var isRevoked = false
-        let range: KeyRange
         /// The user that created the watch.
         let identity: V3Caller.Identity?
 
-        /// Its approximate memory, here and in the replica's index of watches.
-        var allocatedBytes: Int {
-            if case .before(let end) = range.end { 768 + range.start.count + end.count } else { 768 + range.start.count }
-        }
+        var range: KeyRange { options.range }
     }
 
     private let context: ServiceContext
     private let caller: V3Caller
     private let responseStream: any ResponseStream
+    private let admission: EventAdmission
     private var stream: WatchStreamToken?
     /// Keyed by the number that the replica knows, which is never reused. A watch ID, in contrast, is free as soon as its watch
     /// is cancelled.
     private var watches: [Int64: Watch] = [:]
     private var numbers: [Int64: Int64] = [:]
     /// The encoded events of an incomplete revision, in parts that each fit into a fragment, and their number.
-    private var held: [Int64: (parts: [ByteBuffer], events: Int)] = [:]
+    private var held: [Int64: (parts: [OutputPiece], events: Int)] = [:]
     /// The watches that are still to be checked after a change of permissions; nil until they are listed.
     private var unchecked: [Int64]? = []
     private var nextID: Int64 = 0
@@ -50,35 +48,23 @@ final class WatchCall: RequestStream, GuardedCall {
     private var isPaused = false
     private var mustResume = false
     private var hasEnded = false
-    /// A denied request that is retried once this member has applied everything acknowledged, and the messages received after it.
-    private var retry: (number: UInt64, rejected: ByteBuffer, queued: [ByteBuffer], bytes: Int)?
-    private var retryNumber: UInt64 = 0
     /// The cluster ID, member ID and term for every response, fetched once per flush.
     private var header: V3Header?
 
-    private static let maxWatches = 100_000
     /// Room for the fields of a response other than its events.
     private static let envelopeBytes = 64
     /// Further requests wait until the replica has created these watches, so that one stream cannot occupy either loop.
     private static let maxUnreported: Int64 = 64
-    private static let maxRetryBytes = 256 << 10
 
     init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
         self.context = context
         self.caller = caller
         self.responseStream = responseStream
+        admission = EventAdmission(caller, responseStream, loop: context.loop)
         caller.onCancel { [weak self] in self?.close() }
     }
 
-    func receive(_ message: ByteBuffer) {
-        guard let retry else { return handleRequest(message, isRetry: false) }
-        // Copy the message: a slice would retain the whole read buffer.
-        self.retry?.queued.append(ByteBuffer(bytes: message.readableBytesView))
-        self.retry?.bytes += message.readableBytes + 256
-        responseStream.chargeState(message.readableBytes + 256)
-        // Too much is queued: stop waiting, and decide on the current state.
-        if retry.bytes > Self.maxRetryBytes { runRetry() }
-    }
+    func receive(_ message: ByteBuffer) { handleRequest(message, isRetry: false) }
 
     private func handleRequest(_ message: ByteBuffer, isRetry: Bool) {
         if hasEnded { return }
@@ -111,23 +97,14 @@ final class WatchCall: RequestStream, GuardedCall {
         context.kv.resume(stream)
     }
 
+    /// Tries a denied request again once this member has applied everything acknowledged.
     private func retryAfterCatchUp(at message: ByteBuffer) {
-        retryNumber += 1
-        let number = retryNumber
-        retry = (number, ByteBuffer(bytes: message.readableBytesView), [], 0)
-        responseStream.chargeState(message.readableBytes)
+        guard let held = responseStream.holdBack(message, of: caller) else { return }
         context.authorizer.catchUp(for: caller) { [self] in
             if !hasEnded { finish($0) }
         } then: { [self] in
-            if retry?.number == number { runRetry() }
+            handleRequest(responseStream.resume(held, of: caller), isRetry: true)
         }
-    }
-
-    private func runRetry() {
-        guard let (_, denied, queued, bytes) = retry else { return }
-        responseStream.chargeState(-denied.readableBytes - bytes)
-        retry = nil
-        for message in [denied] + queued { handleRequest(message, isRetry: true) }
     }
 
     /// - Returns: False if the caller lacks permission according to this member's state, which may be stale.
@@ -165,9 +142,7 @@ final class WatchCall: RequestStream, GuardedCall {
         if case .before(let end) = watch.range.end, !key.lexicographicallyPrecedes(end) {
             return reject("mvcc: watcher range is empty")
         }
-        guard numbers.count < Self.maxWatches, let stream else {
-            return reject("etcdserver: too many watches on this stream (limit \(Self.maxWatches)); open another stream")
-        }
+        guard let stream else { return true }
         if id == 0 {
             while numbers[nextID] != nil { nextID += 1 }
             id = nextID
@@ -175,12 +150,12 @@ final class WatchCall: RequestStream, GuardedCall {
         } else if numbers[id] != nil {
             return reject("mvcc: duplicate watch ID provided on the WatchStream")
         }
+        guard caller.keep(watch.range.watchBytes) else { return reject(V3Error.tooManyRequests.message) }
         lastNumber += 1
         watch.id = lastNumber
         numbers[id] = lastNumber
         watches[lastNumber] = Watch(
-            id: id, isFragmented: isFragmented, wantsPrevious: watch.wantsPrevious, range: watch.range, identity: caller.identity)
-        responseStream.chargeState(watches[lastNumber]?.allocatedBytes ?? 0)
+            id: id, isFragmented: isFragmented, options: watch, identity: caller.identity)
         context.traffic.count(.range(RangeRequest(watch.range)), by: caller)
         if lastNumber - lastReportedNumber >= Self.maxUnreported, !isPaused {
             isPaused = true
@@ -256,7 +231,14 @@ final class WatchCall: RequestStream, GuardedCall {
 
 extension WatchCall: MVCCWatchSink {
     var acceptsEvents: Bool {
-        if responseStream.isWritable { return true }
+        if admission.isOpen { return true }
+        mustResume = true
+        return false
+    }
+
+    func admits(_ events: [SharedMVCCEvent], watch: Int64) -> Bool {
+        let bytes = events.reduce(0) { $0 + $1.event.state.bytes + ($1.event.previous?.bytes ?? 0) }
+        if admission.admits(bytes, of: watch, orResumes: self) { return true }
         mustResume = true
         return false
     }
@@ -273,56 +255,76 @@ extension WatchCall: MVCCWatchSink {
         responseStream.resumeRequests()
     }
 
-    func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
-        guard let watch = permittedWatch(watch) else { return }
+    func events(_ events: [SharedMVCCEvent], watch number: Int64, revision: Int64?) {
+        defer { admission.release(after: number) }
+        guard let watch = permittedWatch(number) else { return }
         context.metrics.counts.eventsSent &+= UInt64(events.count)
         var rest = events[...]
         while let first = rest.first?.event.state.modified {
             let sent = revision == nil ? rest.prefix { $0.event.state.modified == first } : rest
-            send(sent.lazy.map { watch.wantsPrevious ? $0.withPrevious : $0.plain }, to: watch, revision: revision ?? first)
+            let bytes = sent.encodedBytes(for: watch.options)
+            if bytes <= MemoryAccount.smallResponseBytes {
+                var response = makeResponse(watch.id, revision: revision ?? first, capacity: bytes)
+                for event in sent { response.writeImmutableBuffer(event.field(for: watch.options)) }
+                responseStream.send(response)
+            } else {
+                guard let parts = share(sent, with: watch) else { return }
+                send(parts, to: watch, revision: revision ?? first)
+            }
             rest = rest[sent.endIndex...]
         }
     }
 
     /// Sends encoded events as one response, or as its fragments. Those are sent together: etcd's client loses events if another
     /// watch's response comes between them.
-    private func send(_ parts: some RandomAccessCollection<ByteBuffer>, to watch: Watch, revision: Int64) {
-        let maxBytes = watch.isFragmented ? context.limits.maxMessageBytes - Self.envelopeBytes : .max
-        var rest = parts[...]
-        while !rest.isEmpty {
-            var (count, bytes) = (0, 0)
-            for part in rest {
-                if count > 0, bytes + part.readableBytes >= maxBytes { break }
-                (count, bytes) = (count + 1, bytes + part.readableBytes)
-            }
-            var response = makeResponse(watch.id, revision: revision, capacity: bytes)
-            response.writeField(7, count < rest.count)
-            for part in rest.prefix(count) { response.writeImmutableBuffer(part) }
-            responseStream.send(response)
-            rest = rest.dropFirst(count)
+    private func send(_ parts: [OutputPiece], to watch: Watch, revision: Int64) {
+        let fragments = watch.isFragmented ? split(parts[...], by: \.bytes.readableBytes) : [parts[...]]
+        for fragment in fragments {
+            var response = makeResponse(watch.id, revision: revision)
+            response.writeField(7, fragment.endIndex < parts.count)
+            responseStream.send(response, events: Array(fragment))
         }
     }
 
-    func hold(_ events: [SharedMVCCEvent], watch number: Int64) {
-        guard let wantsPrevious = watches[number]?.wantsPrevious else { return }
-        var part = ByteBuffer()
-        // A copy has no spare capacity.
-        func endPart() { held[number, default: ([], 0)].parts.append(ByteBuffer(bytes: part.readableBytesView)) }
-        for event in events {
-            let encoded = wantsPrevious ? event.withPrevious : event.plain
-            if part.readableBytes > 0,
-                Self.envelopeBytes + part.readableBytes + encoded.readableBytes >= context.limits.maxMessageBytes
-            {
-                endPart()
-                part.clear()
+    /// Returns runs that each fit into a fragment.
+    private func split<Element>(_ elements: ArraySlice<Element>, by size: (Element) -> Int) -> [ArraySlice<Element>] {
+        var (runs, rest) = ([ArraySlice<Element>](), elements)
+        while !rest.isEmpty {
+            var bytes = Self.envelopeBytes
+            let fitting = rest.prefix {
+                bytes += size($0)
+                return bytes < context.limits.maxMessageBytes
             }
-            part.writeImmutableBuffer(encoded)
+            runs.append(rest.prefix(max(1, fitting.count)))
+            rest = rest.dropFirst(max(1, fitting.count))
         }
-        endPart()
+        return runs
+    }
+
+    /// Returns nil, and ends the call, if the events cannot be kept. The client then resumes before them.
+    private func share(_ events: ArraySlice<SharedMVCCEvent>, with watch: Watch) -> [OutputPiece]? {
+        var parts: [OutputPiece] = []
+        for run in split(events, by: { $0.field(for: watch.options).readableBytes }) {
+            let encoding = context.events.encoding(of: run, for: watch.options, as: responseStream.eventFormat)
+            let part = caller.account == nil ? OutputPiece(encoding.bytes) : caller.account?.share(encoding.bytes, of: encoding)
+            guard let part else {
+                context.budget.recordEviction()
+                finish(.timedOut)
+                return nil
+            }
+            parts.append(part)
+        }
+        return parts
+    }
+
+    func hold(_ events: [SharedMVCCEvent], watch number: Int64) {
+        guard let watch = watches[number], let parts = share(events[...], with: watch) else { return }
+        held[number, default: ([], 0)].parts += parts
         held[number]?.events += events.count
     }
 
     func endHolding(watch number: Int64, sendingAt revision: Int64?) {
+        defer { admission.release(after: number) }
         guard let (parts, events) = held.removeValue(forKey: number), let revision, let watch = permittedWatch(number) else {
             return
         }
@@ -342,7 +344,8 @@ extension WatchCall: MVCCWatchSink {
 
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
         guard let removed = watches.removeValue(forKey: watch) else { return }
-        responseStream.chargeState(-removed.allocatedBytes)
+        caller.drop(removed.range.watchBytes)
+        admission.release(after: watch)
         if removed.isRevoked { revokedCount -= 1 }
         // The ID may already belong to a new watch.
         if numbers[removed.id] == watch { numbers[removed.id] = nil }
@@ -379,37 +382,9 @@ extension WatchCall: MVCCWatchSink {
     }
 }
 
-/// An event encoded as field 11 of `WatchResponse`. The first watch that needs it encodes and caches it.
-extension SharedMVCCEvent {
-    fileprivate var plain: ByteBuffer {
-        if let cached = encoded.plain { return cached.buffer }
-        let buffer = encode(withPrevious: false)
-        encoded.plain = buffer
-        return buffer
-    }
-
-    fileprivate var withPrevious: ByteBuffer {
-        guard event.previous != nil else { return plain }
-        if let cached = encoded.withPrevious { return cached.buffer }
-        let buffer = encode(withPrevious: true)
-        encoded.withPrevious = buffer
-        return buffer
-    }
-
-    private func encode(withPrevious: Bool) -> ByteBuffer {
-        // A delete event has only the key and its revision.
-        let state = event.isDeletion ? KeyValue(key: event.state.key, modified: event.state.modified) : event.state
-        let previous = withPrevious ? event.previous : nil
-        let bytes =
-            ProtobufSize.field(event.isDeletion) + ProtobufSize.message(state.encodedBytes)
-            + (previous.map { ProtobufSize.message($0.encodedBytes) } ?? 0)
-        var buffer = ByteBufferAllocator().buffer(capacity: ProtobufSize.message(bytes))
-        buffer.writeMessageHead(11, bytes: bytes)
-        buffer.writeField(1, event.isDeletion)
-        buffer.writeKeyValue(2, state)
-        if let previous { buffer.writeKeyValue(3, previous) }
-        return buffer
-    }
+extension KeyRange {
+    /// The approximate memory of a watch, here and in the replica's index of watches.
+    var watchBytes: Int { 768 + start.count + rangeEnd.count }
 }
 
 extension ProtobufReader.Payload {

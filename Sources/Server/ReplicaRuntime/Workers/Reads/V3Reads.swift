@@ -48,7 +48,7 @@ final class V3Reads: @unchecked Sendable {
     }
 
     /// Further single keys wait with the scans, where clients take turns and a read can be withdrawn.
-    private static let maxQueuedPoints = 8192
+    private static let maxQueuedPoints = 1024
     private static let maxRunningScans = 8
     /// The limits for one history query, after which other work runs.
     private static let maxHistoryEvents = 4096

@@ -1,0 +1,263 @@
+import Fairness
+
+/// Who holds how much client memory, who may have more, and who is next. See docs/limits.md.
+///
+/// A share is a fraction of what the others leave, as in the buffers of a switch (Choudhury and Hahne, "Dynamic Queue Length
+/// Thresholds for Shared-Memory Packet Switches"). All variables, also of the nested types, are guarded by the `MemoryBudget`.
+final class MemoryLedger {
+    /// A client has one allowance for each kind. Buffers drain, so a call can wait for them. The other kinds are state.
+    enum Kind: Int, CaseIterable { case calls, input, watches, buffers }
+
+    /// Bytes beyond the allowances.
+    struct Usage {
+        var state = 0
+        var buffers = 0
+        var sum: Int { state + buffers }
+
+        subscript(kind: Kind) -> Int {
+            get { kind == .buffers ? buffers : state }
+            set { if kind == .buffers { buffers = newValue } else { state = newValue } }
+        }
+    }
+
+    final class Caller {
+        enum Name: Hashable {
+            case user([UInt8])
+            case host([UInt8])
+            case anonymous
+        }
+
+        let name: Name
+        fileprivate var usage = Usage()
+        fileprivate var clientCount = 0
+        fileprivate var lastTurn = 0
+        /// The number of holds on each shared buffer, by its address.
+        fileprivate var holds: [UInt: Int] = [:]
+        /// Hosts have none, because a client may have any number of addresses.
+        fileprivate var hasMinShare: Bool { if case .host = name { false } else { true } }
+        fileprivate var eighths: Int { if case .anonymous = name { 2 } else { 6 } }
+
+        fileprivate init(_ name: Name) { self.name = name }
+    }
+
+    /// The calls of one caller on one connection.
+    final class Client {
+        let caller: Caller
+        let allowance: Int
+        fileprivate var bytes = InlineArray<4, Int>(repeating: 0)
+        fileprivate var usage = Usage()
+        /// By order of magnitude. Calls that already hold buffers alternate with the others, because finishing them frees more.
+        fileprivate var claims: [Int: FairQueue<Bool, Claim>] = [:]
+        fileprivate var claimedBytes = 0
+        fileprivate var isListed = false
+        fileprivate var oldestClaim: Claim? { claims.values.compactMap(\.first).min { $0.number < $1.number } }
+
+        fileprivate init(_ caller: Caller, allowance: Int) { (self.caller, self.allowance) = (caller, allowance) }
+    }
+
+    /// A wait for more buffers.
+    final class Claim {
+        let holder: MemoryHolder
+        let bytes: Int
+        let wake: @Sendable () -> Void
+        fileprivate var number = 0
+        /// Nil once it is granted.
+        fileprivate var ticket: FairQueue<Bool, Claim>.Ticket?
+        fileprivate var magnitude: Int { (bytes.bitWidth - bytes.leadingZeroBitCount) / 2 }
+
+        init(_ holder: MemoryHolder, bytes: Int, wake: @escaping @Sendable () -> Void) {
+            (self.holder, self.bytes, self.wake) = (holder, bytes, wake)
+        }
+    }
+
+    private(set) var usedBytes = 0
+    private(set) var waiting: [Client] = []
+    /// The one call whose buffers count against no share. Thus a response that is larger than any share is served, and calls that
+    /// hold a request and need more cannot wait for each other for ever.
+    private(set) var overdraft: MemoryHolder?
+    private let maxBytes: Int
+    private var usage = Usage()
+    private var callers: [Caller.Name: Caller] = [:]
+    private var minShareCount = 0
+    private var shared: [UInt: (holds: Int, bytes: Int)] = [:]
+    private var lastNumber = 0
+
+    init(maxBytes: Int) { self.maxBytes = maxBytes }
+
+    func addClient(of name: Caller.Name, allowance: Int) -> Client {
+        let caller = callers[name] ?? Caller(name)
+        if callers.updateValue(caller, forKey: name) == nil, caller.hasMinShare { minShareCount += 1 }
+        caller.clientCount += 1
+        return Client(caller, allowance: allowance)
+    }
+
+    func remove(_ client: Client) {
+        client.caller.clientCount -= 1
+        if client.caller.clientCount == 0, callers.removeValue(forKey: client.caller.name)?.hasMinShare == true {
+            minShareCount -= 1
+        }
+    }
+
+    // MARK: Charges
+
+    /// - Parameter bytes: Negative to release.
+    func add(_ bytes: Int, _ kind: Kind, to holder: MemoryHolder) {
+        holder.bytes[kind.rawValue] += bytes
+        usedBytes += bytes
+        assert(holder.bytes[kind.rawValue] >= 0, "a call releases only what it holds")
+        guard kind == .buffers, overdraft === holder else { return count(bytes, kind, for: holder.client) }
+        let rest = holder.buffers + holder.sharedBytes
+        guard bytes <= 0, rest == 0 || fits(rest, .buffers, holder) else { return }
+        overdraft = nil
+        count(holder.buffers, .buffers, for: holder.client)
+    }
+
+    private func count(_ bytes: Int, _ kind: Kind, for client: Client) {
+        let excess = client.bytes[kind.rawValue] - client.allowance
+        client.bytes[kind.rawValue] += bytes
+        let change = max(0, excess + bytes) - max(0, excess)
+        if change == 0 { return }
+        client.usage[kind] += change
+        client.caller.usage[kind] += change
+        usage[kind] += change
+    }
+
+    func move(_ holder: MemoryHolder, to client: Client) {
+        for kind in Kind.allCases where kind != .buffers || overdraft !== holder {
+            count(-holder.bytes[kind.rawValue], kind, for: holder.client)
+            count(holder.bytes[kind.rawValue], kind, for: client)
+        }
+        holder.client = client
+    }
+
+    /// Adds (1) or removes (-1) a hold on a buffer, which counts once in all and once for each caller. Returns whether it is new.
+    func addHold(_ change: Int, at address: UInt, bytes: Int, to holder: MemoryHolder, of caller: Caller) -> Bool {
+        let (holds, bytes) = shared[address] ?? (0, bytes)
+        let own = caller.holds[address] ?? 0
+        shared[address] = holds + change == 0 ? nil : (holds + change, bytes)
+        caller.holds[address] = own + change == 0 ? nil : own + change
+        if min(own, own + change) == 0 { caller.usage.buffers += change * bytes }
+        if min(holds, holds + change) == 0 {
+            usage.buffers += change * bytes
+            usedBytes += change * bytes
+        }
+        holder.sharedBytes += change * bytes
+        if change < 0 { add(0, .buffers, to: holder) }
+        return holds == 0
+    }
+
+    // MARK: Admission
+
+    /// Charges `bytes` if there is room for them.
+    func admit(_ bytes: Int, _ kind: Kind, to holder: MemoryHolder, mayExceed: Bool) -> Bool {
+        guard fits(bytes, kind, holder) || mayExceed && mayOverdraw(holder) else { return false }
+        add(bytes, kind, to: holder)
+        return true
+    }
+
+    /// Whether the holder may keep what has been added to it without admission. The limit is above that of `admit`, so that
+    /// admitted calls alone never reach it.
+    func tolerates(_ kind: Kind, of holder: MemoryHolder) -> Bool {
+        let (client, caller) = (holder.client, holder.client.caller)
+        if client.bytes[kind.rawValue] + (kind == .buffers ? holder.sharedBytes : 0) <= 3 * client.allowance { return true }
+        let capacity = kind == .buffers ? maxBytes : maxBytes / 4 * 3
+        let limit = usage[kind] > capacity / 4 * 5 ? minShare(of: caller) : capacity / 8 * (caller.eighths + 1)
+        return caller.usage[kind] <= limit || kind == .buffers && mayOverdraw(holder)
+    }
+
+    private func fits(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
+        let (client, caller) = (holder.client, holder.client.caller)
+        if client.bytes[kind.rawValue] + bytes <= client.allowance { return true }
+        var capacity = kind == .buffers ? max(maxBytes / 4, maxBytes - usage.state) : maxBytes / 4 * 3
+        // Watches leave room for calls, and lists for small responses.
+        if kind == .watches || kind == .buffers && holder.buffers + bytes > 256 << 10 { capacity -= capacity / 8 }
+        let share = max(minShare(of: caller), (capacity - usage[kind] + caller.usage[kind]) / 8 * caller.eighths)
+        guard kind == .buffers else {
+            return client.usage.state + bytes <= (share - caller.usage.state + client.usage.state) / 8 * 7
+        }
+        // The last part is for the caller's connections that neither hold nor wait for anything.
+        return caller.usage.buffers + bytes <= (client.usage.buffers + client.claimedBytes == 0 ? share : share / 8 * 7)
+    }
+
+    private func minShare(of caller: Caller) -> Int { caller.hasMinShare ? maxBytes / 4 / max(4, minShareCount) : 0 }
+
+    private func mayOverdraw(_ holder: MemoryHolder) -> Bool {
+        if overdraft == nil, waiting.isEmpty { beginOverdraft(holder) }
+        return overdraft === holder
+    }
+
+    private func beginOverdraft(_ holder: MemoryHolder) {
+        count(-holder.buffers, .buffers, for: holder.client)
+        overdraft = holder
+        lastNumber += 1
+        holder.client.caller.lastTurn = lastNumber
+    }
+
+    // MARK: Waiting
+
+    func enqueue(_ claim: Claim) {
+        let client = claim.holder.client
+        lastNumber += 1
+        claim.number = lastNumber
+        claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(claim, from: claim.holder.buffers > 0)
+        client.claimedBytes += claim.bytes
+        if !exchange(&client.isListed, with: true) { waiting.append(client) }
+    }
+
+    /// Takes the claim out of its queue, or releases it if it has been granted.
+    func withdraw(_ claim: Claim) {
+        guard let ticket = claim.ticket.take() else { return add(-claim.bytes, .buffers, to: claim.holder) }
+        let client = claim.holder.client
+        client.claims[claim.magnitude]?.remove(ticket)
+        if client.claims[claim.magnitude]?.isEmpty == true { client.claims[claim.magnitude] = nil }
+        client.claimedBytes -= claim.bytes
+    }
+
+    /// Grants what fits, first to the clients that want the least. Callers take turns at the overdraft, so none starves.
+    func grantClaims() -> [@Sendable () -> Void] {
+        var wakes: [@Sendable () -> Void] = []
+        func grant(_ claim: Claim) {
+            _ = claim.holder.client.claims[claim.magnitude]?.popFirst()
+            withdraw(claim)
+            add(claim.bytes, .buffers, to: claim.holder)
+            wakes.append(claim.wake)
+        }
+        if let overdraft { add(0, .buffers, to: overdraft) }
+        waiting.sort { $0.usage.buffers + $0.claimedBytes < $1.usage.buffers + $1.claimedBytes }
+        for client in waiting {
+            for magnitude in client.claims.keys.sorted() {
+                while let claim = client.claims[magnitude]?.first, fits(claim.bytes, .buffers, claim.holder) { grant(claim) }
+            }
+        }
+        func turn(_ claim: Claim) -> (Int, Int) { (claim.holder.client.caller.lastTurn, claim.number) }
+        if overdraft == nil, let claim = waiting.compactMap(\.oldestClaim).min(by: { turn($0) < turn($1) }) {
+            beginOverdraft(claim.holder)
+            grant(claim)
+        }
+        for client in waiting { client.isListed = client.claimedBytes > 0 }
+        waiting.removeAll { !$0.isListed }
+        return wakes
+    }
+
+    /// Whether a caller that waits, or the `refused` one, needs the holder's memory. One that holds more is its own obstacle.
+    func isInTheWay(_ holder: MemoryHolder, refused: Caller?) -> Bool {
+        if overdraft === holder { return !waiting.isEmpty }
+        guard holder.client.usage.sum + holder.sharedBytes > 0 else { return false }
+        let held = holder.client.caller.usage
+        if let refused, refused.usage.sum <= held.sum { return true }
+        let hasBuffers = holder.buffers + holder.sharedBytes + holder.bytes[Kind.input.rawValue] > 0
+        return hasBuffers && waiting.contains { $0.caller.usage.buffers <= held.buffers }
+    }
+}
+
+/// The ledger's record of one call. It is the superclass of `MemoryAccount`, which saves an allocation for each call.
+package class MemoryHolder {
+    /// Only the call's own loop changes it.
+    fileprivate(set) final var client: MemoryLedger.Client
+    /// Only the call's own loop changes it.
+    fileprivate(set) final var sharedBytes = 0
+    fileprivate final var bytes = InlineArray<4, Int>(repeating: 0)
+    fileprivate final var buffers: Int { bytes[MemoryLedger.Kind.buffers.rawValue] }
+
+    init(client: MemoryLedger.Client) { self.client = client }
+}

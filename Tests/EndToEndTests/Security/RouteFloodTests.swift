@@ -1,0 +1,35 @@
+import APICommon
+import ClientAPI
+import NIOPosix
+import TestSupport
+import Testing
+
+@testable import FuzzTargets
+@testable import V3API
+
+@Suite("Misuse of every route", .blocking)
+struct RouteFloodTests {
+    /// From the server's own tables, so that a new route is covered.
+    private var routes: [String] {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let services = V3Services(
+            ServiceContext(FakeReplica(), limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        var routes = RouteTable.rows.flatMap { row in row.methods.map { "\($0) \(String(decoding: row.path, as: UTF8.self))" } }
+        for method in services.methods.values {
+            let name = method.name.split(separator: "/").last ?? ""
+            routes.append("GRPC \(method.name) \(name)")
+            guard let path = method.paths.first else { continue }
+            routes.append("POST /v3/\(path) \(name)")
+            if case .stream = method.handler { routes.append("WEBSOCKET /v3/\(path) \(name)") }
+        }
+        return routes.sorted()
+    }
+
+    @Test func honestClientGetsEveryAnswerAndMemberStaysWithin256MiB() throws {
+        try Program.skipUnlessMemoryIsMeasurable()
+        let testDir = try TestDirectory()
+        let arguments = try [Program.server, testDir("."), "\(Ports.free())", "\(Ports.free())"] + routes
+        let run = try Run("python3", [Repository.endToEndTests + "/Clients/floods.py"] + arguments, seconds: 900)
+        #expect(run.succeeded, "\(run.text.suffix(3000))")
+    }
+}
