@@ -68,6 +68,20 @@ struct MemoryShareTests {
         }
     }
 
+    @Test func newClaimDoesNotWaitForAllOlderOnesOfItsCaller() {
+        let calls = (0..<20).map { _ in call() }
+        var granted: [Int] = []
+        for (number, account) in calls.enumerated() {
+            _ = account.reserve(.request, 100 << 20) {
+                granted.append(number)
+                account.close()
+            }
+        }
+        calls[0].close()
+        runGrants()
+        #expect(granted.prefix(4) == [19, 1, 18, 2])
+    }
+
     @Test func callsThatHoldRequestsAndNeedMoreAllFinish() {
         for account in fill(.request, as: "a").filter({ $0.reserve(.response, 8 << 20, orLater: $0.close) }) { account.close() }
         runGrants()

@@ -14,5 +14,6 @@ struct MemoryPlanTests {
     func budgetFollowsTheLowerOfMachineAndCgroup(files: [String: String], mebibytes: Int) {
         let plan = MemoryPlan { $0 == "/proc/meminfo" ? "MemTotal: 67108864 kB\nMemFree: 5 kB\n" : files[$0] }
         #expect(plan.budgetBytes == mebibytes << 20)
+        #expect(mebibytes == 128 ? plan.connections == 4096 : plan.connections >= 16_384)
     }
 }

@@ -73,7 +73,7 @@ package final class GRPCCall {
     /// Set if the stream carries a plain HTTP request. Only the flow control and the life cycle of the call are then used.
     var plainRequest: PlainRequestChannel?
 
-    /// What the client may still send.
+    /// The bytes that the client may still send.
     var receiveWindow: Int
     /// Received bytes that are not delivered: the beginning of a message, or whole messages if `hasUndelivered`.
     var partial = ByteBuffer()

@@ -63,7 +63,7 @@ extension GRPCConnection {
 
     // MARK: Admission
 
-    /// Returns nil if the stream is beyond its caller's share, and has been refused.
+    /// Returns nil if the stream is beyond its caller's share, and has been rejected.
     func admit(_ stream: UInt32, _ headers: RequestHeaders, bytes: Int) -> GRPCCall? {
         let call = GRPCCall(id: stream, headers: headers, sendWindow: initialStreamWindow, connection: self)
         let user = server.responder.knownUser(of: call)

@@ -23,7 +23,10 @@ final class WatchResponder: WatchSink, GuardedCall {
     private let password: AuthName?
     private var isUnchecked = false
     private var token: WatchToken?
-    private var isStarted = false
+    /// The index at the start. Events up to it come from the history.
+    private var startIndex: UInt64?
+    private var target: (path: TreePath, isRecursive: Bool)?
+    private var isStarted: Bool { startIndex != nil }
 
     init(
         _ exchange: HTTPExchange, replica: any V2Backend, isStream: Bool, waitIndex: UInt64,
@@ -41,6 +44,7 @@ final class WatchResponder: WatchSink, GuardedCall {
     }
 
     func start(_ path: TreePath, recursive: Bool) {
+        target = (path, recursive)
         exchange.onClose { [self] in cancel() }
         watches.add(self)
         let token = replica.watch(path, recursive: recursive, isStream: isStream, since: waitIndex, sink: self)
@@ -72,12 +76,13 @@ final class WatchResponder: WatchSink, GuardedCall {
         let isSameUser = !access.isEnabled || permission.user.flatMap(access.user)?.password == password
         if isSameUser, permission.isGranted(in: access, policy: policy) { return false }
         cancel()
-        if isStarted { exchange.endStream() } else { reject(.unauthorized) }
+        reject(.unauthorized)
         return true
     }
 
     func started(index: UInt64) {
-        isStarted = true
+        if isStarted { return }
+        startIndex = index
         let status = replica.status
         exchange.startStream(.ok, .json) { fields in fields.writeKeysFields(index: index, status.origin, clusterID) }
         exchange.flush()
@@ -88,14 +93,23 @@ final class WatchResponder: WatchSink, GuardedCall {
     }
 
     func push(_ event: SharedEvent, twice: Bool) {
-        if endIfRevoked() { return }
+        if endIfRevoked() || !exchange.isOpen { return }
         let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
+        // An event from the history is this watcher's own copy. Without room, the watch reads it again later.
+        if chunk.framed.readableBytes > MemoryAccount.smallResponseBytes, event.event.index <= startIndex ?? 0, let target {
+            let isAdmitted = exchange.account.reserve(.response, chunk.framed.readableBytes) { [self] in
+                isUnchecked = true
+                start(target.path, recursive: target.isRecursive)
+            }
+            guard isAdmitted else { return cancel() }
+        }
         guard isStream else {
             leaveGuard()
             exchange.push(chunk)
             return exchange.endStream()
         }
         if exchange.push(chunk), twice { exchange.push(chunk) }
+        exchange.account.release(.response)
     }
 
     func flushEvents() { exchange.flush() }
@@ -104,8 +118,7 @@ final class WatchResponder: WatchSink, GuardedCall {
     func ended() { unavailable(.stopped) }
 
     func unavailable(_ reason: Unavailable) {
-        leaveGuard()
-        if isStarted { exchange.endStream() } else { reject(V2Error(reason)) }
+        reject(V2Error(reason))
     }
 
     private static func encode(_ event: SharedEvent) -> ByteBuffer {
@@ -119,6 +132,7 @@ final class WatchResponder: WatchSink, GuardedCall {
 
     private func reject(_ error: V2Error) {
         leaveGuard()
+        if isStarted { return exchange.endStream() }
         var body = ByteBuffer()
         error.write(into: &body)
         exchange.respond(error, body: body, clusterID.line(replica.status.clusterID))

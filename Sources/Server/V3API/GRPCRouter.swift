@@ -19,7 +19,7 @@ package final class GRPCRouter: GRPCResponder {
 
     package init() {}
 
-    /// What the calls of a connection usually have in common.
+    /// The values that the calls of a connection usually have in common.
     private final class Client {
         let address: [UInt8]
         /// The last token, and its user as of an `authVersion`.

@@ -18,7 +18,7 @@ import time
 import urllib.request
 
 PROGRAM, DIRECTORY, PORT, PEER_PORT = sys.argv[1:5]
-ROUTES = [tuple((route + " ").split(" ")[:3]) for route in sys.argv[5:]]
+ROUTES = [tuple((route + " ").split(" ")[:3]) for route in sys.argv[5:]] + [("GET", "/v2/keys", "Wait")]
 LIMIT = 256 << 20
 # Only ends a test that hangs.
 PATIENCE = 120
@@ -195,7 +195,7 @@ def request_of(route, user, padding=0):
     if verb == "GRPC":
         return verb, path, credentials, framed({**message, "99": bytes(padding)} if padding else message)
     if path == "/v2/keys":
-        path += "/u/large" if verb == "GET" else "/u/x"
+        path += "/u/large" + "?wait=true&waitIndex=1" * (method == "Wait") if verb == "GET" else "/u/x"
     return verb, path, credentials, json.dumps(plain(message)).encode() + b" " * padding
 
 

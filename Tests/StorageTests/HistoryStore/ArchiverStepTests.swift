@@ -137,11 +137,30 @@ struct ArchiverStepTests {
         #expect(try stepped.archived().restorable.map { $0.start.index...$0.end.index } == [30...40])
     }
 
-    @Test func forgetWaitsForAFailingArchiveAndSaysSo() throws {
+    @Test func commandGetsNothingOfAForgetThatTheMemberMissed() throws {
+        let stepped = try SteppedMember()
+        let (directory, identity) = (stepped.member.directory, Logs.identity)
+        func restart(logEnd: UInt64, caughtUpAt index: UInt64, _ forgetting: Forgetting?) -> Shipper {
+            let host = ArchiverHost(start: { _ in }, runCommand: { _, _, _ in }, report: { _ in })
+            let shipper = Shipper(.command("ship"), HistorySettings(), directory: directory, identity: identity, host: host)
+            shipper.load(logEnd: logEnd, at: 0)
+            shipper.update(caughtUpAt: index, forgetting: forgetting)
+            return shipper
+        }
+        let forgetting = Forgetting(entry: 30, upTo: 29)
+        _ = restart(logEnd: 10, caughtUpAt: 10, nil)
+        #expect(!restart(logEnd: 30, caughtUpAt: 40, forgetting).isWithholding)
+        #expect(restart(logEnd: 20, caughtUpAt: 40, forgetting).isWithholding)
+        #expect(restart(logEnd: 40, caughtUpAt: 40, forgetting).isWithholding)
+    }
+
+    @Test(arguments: [false, true])
+    func forgetWaitsForAFailingArchiveAndSaysSo(leavesEmptyDirectory: Bool) throws {
         let stepped = try SteppedMember()
         try stepped.write(upTo: 10)
         try FileOperations.rename(stepped.archive, to: stepped.archive + ".away")
-        try stepped.write(upTo: 20)
+        if leavesEmptyDirectory { try FileOperations.makeDirectories(stepped.archive) }
+        try stepped.member.flush(upTo: 20)
         var isDone = false
         stepped.archiver.forget(stepped.applyForgetting()) { isDone = $0 == nil }
         stepped.run(seconds: 100)
@@ -149,6 +168,16 @@ struct ArchiverStepTests {
         try FileOperations.rename(stepped.archive + ".away", to: stepped.archive)
         stepped.run(seconds: 40)
         #expect(isDone && stepped.segmentEnds == [10, 20] && stepped.archiver.status.forgettingObstacle == nil)
+    }
+
+    @Test func baseThatWentBeneathTheMountPointIsArchivedAgain() throws {
+        let stepped = try SteppedMember(recordingFrom: 30)
+        stepped.run(seconds: 10)
+        try #require(stepped.delivered.map(\.isBase) == [true])
+        try FileOperations.rename(stepped.archive, to: stepped.archive + ".hidden")
+        try FileOperations.makeDirectories(stepped.archive)
+        try stepped.write(upTo: 40)
+        #expect(try stepped.archived().restorable.map(\.end.index) == [40])
     }
 
     @Test func waitOfAnEntryIsNeverUnderstated() {

@@ -67,7 +67,7 @@ package final class V2Watches: ReplicaComponent {
     }
 
     func handleLookup(_ token: WatchToken, _ path: TreePath, _ lookup: HistoryLookup, at now: UInt64) {
-        queue.submit { [self] in
+        queue.submit(bytes: lookup.bytes) { [self] in
             guard let watcher = watchers[token.number] else { return stateQueue.unwatch(path) }
             watcher.runningLookup = nil
             if case .cleared(let oldest) = lookup {
@@ -174,5 +174,12 @@ package final class V2Watches: ReplicaComponent {
         notify(watcher.sink)
         cancel(watcher.lookup.token)
         queue.charge(8)
+    }
+}
+
+extension HistoryLookup {
+    /// The size of the values that it has read.
+    package var bytes: Int {
+        if case .event(let event) = self { event.node.value.count + (event.previous?.value.count ?? 0) } else { 0 }
     }
 }

@@ -3,9 +3,9 @@ import NIOCore
 extension ByteBuffer {
     /// The memory that holding this buffer keeps allocated: its whole storage, also for a slice, and the storage's header.
     ///
-    /// Capacities are powers of two. The unwritten tail of a large buffer has no pages behind it and is not counted.
+    /// Capacities are powers of two. The unwritten tail is counted unless the buffer is so large that it has new pages.
     package var allocatedBytes: Int {
-        let (storage, largeBytes, overheadBytes) = (storageCapacity, 256 << 10, 128)
+        let (storage, largeBytes, overheadBytes) = (storageCapacity, 4 << 20, 128)
         if storage == 0 { return 0 }
         return (storage > largeBytes && capacity == storage ? max(writerIndex, largeBytes) : storage) + overheadBytes
     }

@@ -7,7 +7,7 @@ package final class MemoryAccount: MemoryHolder {
         case call
         /// Bytes that the client could send before any admission.
         case input
-        /// What a handler keeps for as long as the client likes.
+        /// State that a handler keeps for as long as the client likes.
         case watches
         /// An admitted request, a response that is being built, and unsent bytes. Only these can be waited for.
         case request, response, output
@@ -58,6 +58,9 @@ package final class MemoryAccount: MemoryHolder {
     /// - Parameter resume: Called in a later tick, once the bytes are reserved. Nil gives up at once.
     /// - Returns: False if there is no room now.
     package func reserve(_ use: Use, _ bytes: Int, orLater resume: (() -> Void)? = nil) -> Bool {
+        // See `ByteBuffer.allocatedBytes`.
+        let bytes =
+            use == .response && bytes > 1 && bytes < 4 << 20 ? 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount) : bytes
         let more = bytes - self[use]
         if isClosed || isWaiting(for: use) { return false }
         if more <= 0 { return true }
@@ -67,7 +70,7 @@ package final class MemoryAccount: MemoryHolder {
                 amounts[use.rawValue] = bytes
                 return true
             }
-            if use.kind != .buffers { recordRefusal() }
+            if use.kind != .buffers { recordRejection() }
             guard let resume else { return false }
             assert(use.kind == .buffers, "only buffers drain")
             lastWait += 1
@@ -122,11 +125,11 @@ package final class MemoryAccount: MemoryHolder {
 
     private func isTolerated(_ use: Use, by ledger: MemoryLedger) -> Bool {
         if use == .output && self[.response] > 0 || ledger.tolerates(use.kind, of: self) { return true }
-        recordRefusal()
+        recordRejection()
         return false
     }
 
-    private func recordRefusal() { budget.lastRefusal = (client.caller, connection.loop.now) }
+    private func recordRejection() { budget.lastRejection = (client.caller, connection.loop.now) }
 
     /// Releases `use`, and ends the wait for it.
     package func release(_ use: Use) {
@@ -159,7 +162,7 @@ package final class MemoryAccount: MemoryHolder {
         guard progress.seconds >= Self.stallSeconds else { return false }
         let now = connection.loop.now
         return budget.withLedger {
-            $0.isInTheWay(self, refused: budget.lastRefusal.flatMap { now - $0.time < .seconds(5) ? $0.caller : nil })
+            $0.isInTheWay(self, rejected: budget.lastRejection.flatMap { now - $0.time < .seconds(5) ? $0.caller : nil })
         }
     }
 }

@@ -15,10 +15,10 @@ package final class MemoryBudget: @unchecked Sendable {
     package let maxResponseBytes: Int
     /// Whether authentication is on. All clients without credentials are then one caller.
     package let hasUsers = Atomic(false)
-    /// Calls that were ended or refused for their memory since the start.
+    /// Calls that were ended or rejected for their memory since the start.
     package var evictedTotal: UInt64 { evictions.load(ordering: .relaxed) }
     private let evictions = Atomic<UInt64>(0)
-    var lastRefusal: (caller: MemoryLedger.Caller, time: NIODeadline)?
+    var lastRejection: (caller: MemoryLedger.Caller, time: NIODeadline)?
     fileprivate let connectionCount = Atomic(0)
     private let lock = NIOLock()
     private let ledger: MemoryLedger
@@ -34,7 +34,7 @@ package final class MemoryBudget: @unchecked Sendable {
 
     package func recordEviction() { evictions.add(1, ordering: .relaxed) }
 
-    /// What a new connection may hold without admission. It shrinks with their number, so that the sum grows slowly.
+    /// The bytes that a new connection may hold without admission. It shrinks with their number, so that the sum grows slowly.
     var allowance: Int { min(max(4 << 10, maxBytes / 16 / (1 + connectionCount.load(ordering: .relaxed))), 32 << 10) }
 
     func withLedger<Value>(_ body: (MemoryLedger) -> Value) -> Value { lock.withLock { body(ledger) } }

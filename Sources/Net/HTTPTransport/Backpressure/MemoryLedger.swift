@@ -1,6 +1,6 @@
 import Fairness
 
-/// Who holds how much client memory, who may have more, and who is next. See docs/limits.md.
+/// The charges, shares and queues of the client memory. See docs/limits.md.
 ///
 /// A share is a fraction of what the others leave, as in the buffers of a switch (Choudhury and Hahne, "Dynamic Queue Length
 /// Thresholds for Shared-Memory Packet Switches"). All variables, also of the nested types, are guarded by the `MemoryBudget`.
@@ -31,6 +31,8 @@ final class MemoryLedger {
         fileprivate var usage = Usage()
         fileprivate var clientCount = 0
         fileprivate var lastTurn = 0
+        /// Every other turn goes to its newest claim, which would otherwise wait for any number of stalled ones.
+        fileprivate var prefersNewest = false
         /// The number of holds on each shared buffer, by its address.
         fileprivate var holds: [UInt: Int] = [:]
         /// Hosts have none, because a client may have any number of addresses.
@@ -191,6 +193,7 @@ final class MemoryLedger {
         overdraft = holder
         lastNumber += 1
         holder.client.caller.lastTurn = lastNumber
+        holder.client.caller.prefersNewest.toggle()
     }
 
     // MARK: Waiting
@@ -229,7 +232,10 @@ final class MemoryLedger {
                 while let claim = client.claims[magnitude]?.first, fits(claim.bytes, .buffers, claim.holder) { grant(claim) }
             }
         }
-        func turn(_ claim: Claim) -> (Int, Int) { (claim.holder.client.caller.lastTurn, claim.number) }
+        func turn(_ claim: Claim) -> (Int, Int) {
+            let caller = claim.holder.client.caller
+            return (caller.lastTurn, caller.prefersNewest ? -claim.number : claim.number)
+        }
         if overdraft == nil, let claim = waiting.compactMap(\.oldestClaim).min(by: { turn($0) < turn($1) }) {
             beginOverdraft(claim.holder)
             grant(claim)
@@ -239,12 +245,12 @@ final class MemoryLedger {
         return wakes
     }
 
-    /// Whether a caller that waits, or the `refused` one, needs the holder's memory. One that holds more is its own obstacle.
-    func isInTheWay(_ holder: MemoryHolder, refused: Caller?) -> Bool {
+    /// Whether a caller that waits, or the `rejected` one, needs the holder's memory. One that holds more is its own obstacle.
+    func isInTheWay(_ holder: MemoryHolder, rejected: Caller?) -> Bool {
         if overdraft === holder { return !waiting.isEmpty }
         guard holder.client.usage.sum + holder.sharedBytes > 0 else { return false }
         let held = holder.client.caller.usage
-        if let refused, refused.usage.sum <= held.sum { return true }
+        if let rejected, rejected.usage.sum <= held.sum { return true }
         let hasBuffers = holder.buffers + holder.sharedBytes + holder.bytes[Kind.input.rawValue] > 0
         return hasBuffers && waiting.contains { $0.caller.usage.buffers <= held.buffers }
     }

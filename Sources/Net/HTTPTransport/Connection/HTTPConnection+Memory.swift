@@ -10,10 +10,9 @@ extension HTTPConnection {
 
     /// Closes the connection for its memory. That happens in a later tick, because the caller may be in the middle of a response.
     func evict() {
-        eventLoop.assumeIsolated().execute { [self] in
-            if context?.channel.isActive == true { listener.budget.recordEviction() }
-            closeImmediately()
-        }
+        if exchange(&isEvicted, with: true) { return }
+        listener.budget.recordEviction()
+        eventLoop.assumeIsolated().execute { self.closeImmediately() }
     }
 
     /// Every write to the channel goes through here, so that it is accounted for.
@@ -21,6 +20,7 @@ extension HTTPConnection {
         _ bytes: ByteBuffer, hold: OutputPiece.Hold? = nil, to context: ChannelHandlerContext,
         promise: EventLoopPromise<Void>? = nil
     ) {
+        if isEvicted { return promise?.fail(ChannelError.ioOnClosedChannel) ?? () }
         pendingWrites.append(OutputPiece(bytes, hold))
         context.write(wrapOutboundOut(bytes), promise: promise)
     }

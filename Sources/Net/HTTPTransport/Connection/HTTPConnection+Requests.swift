@@ -7,7 +7,7 @@ extension HTTPConnection {
         if isProcessing { return }
         isProcessing = true
         let sliceEnd = NIODeadline.now() + FairScheduler.timeSlice
-        while !isAwaitingTimeSlice, !isBlockedOnWrites, advance() {
+        while !isEvicted, !isAwaitingTimeSlice, !isBlockedOnWrites, advance() {
             // Pipelined requests can be a lot of work, so yield to other connections when the time slice ends.
             if hasPipelinedInput, NIODeadline.now() >= sliceEnd {
                 isAwaitingTimeSlice = true

@@ -29,7 +29,7 @@ extension HTTPConnection {
     func push(_ chunk: StreamChunk) -> Bool {
         guard let context, case .streaming = phase else { return false }
         let bytes = streamIsChunked ? chunk.framed : chunk.payload
-        if pendingChunk == nil, !needsFlush, mayWriteDirectly(context) {
+        if pendingChunk == nil, !needsFlush, account[.response] == 0, mayWriteDirectly(context) {
             pendingChunk = bytes
             return true
         }
@@ -71,7 +71,7 @@ extension HTTPConnection {
 
     /// Direct writes require a plaintext connection with a file descriptor.
     func canBypassChannel(_ context: ChannelHandlerContext) -> Bool {
-        if tlsSession != nil || isHTTP2 { return false }
+        if tlsSession != nil || isHTTP2 || isEvicted { return false }
         if descriptor < 0 {
             descriptor = (try? context.pipeline.syncOperations.withUnsafeTransportIfAvailable { (socket: CInt) in socket }) ?? -1
         }

@@ -90,6 +90,8 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     var requestBytes = 0
     /// See `HTTPExchange.chargeInput`.
     var responderBytes = 0
+    /// Whether the connection is about to be closed for its memory, and takes no more output.
+    var isEvicted = false
     /// Nil for a plaintext connection.
     private(set) var tlsSession: TLSSessionInfo?
     private var tlsWriteBuffer: TLSWriteBuffer?

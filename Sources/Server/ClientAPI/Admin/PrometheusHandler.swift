@@ -264,7 +264,7 @@ final class PrometheusHandler {
             help: "Number of client connections rejected at the connection limit.")
         page.writeMetric(
             "etclite_client_connections_evicted_total", .counter, listener.budget.evictedTotal,
-            help: "Number of calls and connections ended or refused to stay within the memory budget.")
+            help: "Number of calls and connections ended or rejected to stay within the memory budget.")
         page.writeMetric(
             "etclite_client_buffered_bytes", .gauge, UInt64(clamping: listener.budget.usedBytes),
             help: "Memory charged to the budget for client connections, in bytes.")

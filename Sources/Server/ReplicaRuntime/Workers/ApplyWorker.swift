@@ -296,7 +296,7 @@ final class ApplyWorker: @unchecked Sendable {
             : try stateMachine.searchHistory(
                 of: scan.path, recursive: scan.isRecursive, since: scan.since, maxEvents: ApplyWorker.maxLookupEvents)
         if let found {
-            messages.append(.watch(scan.token, scan.path, found, index: stateMachine.tree.index))
+            append(.watch(scan.token, scan.path, found, index: stateMachine.tree.index), to: &messages)
         } else {
             v2ScanWorker.submit(scan)
         }

@@ -233,7 +233,7 @@ final class V2ScanWorker: @unchecked Sendable {
     }
 
     private func postResult(_ scan: WatchScan, _ lookup: HistoryLookup, _ index: UInt64) {
-        mailbox.post([.watch(scan.token, scan.path, lookup, index: index)])
+        mailbox.postWithBackpressure([.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
     }
 }
 

@@ -9,6 +9,8 @@ struct MemoryPlan: Equatable, Sendable {
     var clientBytes: Int { budgetBytes / 2 }
     /// For the HTTP requests of the peer port, which no client may delay.
     var peerBytes: Int { budgetBytes / 8 }
+    /// The default limit. A connection can keep about 40 KiB without admission.
+    var connections: Int { max(256, usableBytes / (64 << 10)) }
     /// One response at a time may exceed the client memory, as far as the process survives that.
     var responseBytes: Int { usableBytes / 4 }
     /// The limit for each of the results of one write: the data that it returns, and its events.

@@ -287,6 +287,7 @@ extension ServerConfiguration {
         memory = MemoryPlan(read: hostEnvironment.readText)
         if settings.isGiven("memory-budget") { memory.budgetBytes = count("memory-budget") }
         limits.maxConnections = count("max-connections")
+        if !settings.isGiven("max-connections") { limits.maxConnections = min(limits.maxConnections, memory.connections) }
         limits.ioThreads = Int(text("io-threads"))
         limits.maxRequestBodyBytes = count("max-request-body-bytes")
         limits.maxHeaderBytes = count("max-header-bytes")

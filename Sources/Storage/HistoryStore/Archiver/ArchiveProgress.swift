@@ -27,6 +27,9 @@ struct ArchiveProgress: Equatable {
 
     func lacks(_ item: HistoryItem) -> Bool { item.end > (item.file.isBase ? max(base, skippedBase) : end) }
 
+    /// The end of the last segment of a timeline that has arrived or, without one, of its base snapshot.
+    func lastIndex(of timeline: UInt32) -> UInt64? { self.timeline == timeline ? end : baseTimeline == timeline ? base : nil }
+
     var isRestorable: Bool { end > 0 && (start == 0 || baseTimeline == timeline && base >= start) }
 
     mutating func add(_ item: HistoryItem, wallTime: Int64) {

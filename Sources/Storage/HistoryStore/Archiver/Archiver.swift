@@ -244,7 +244,8 @@ package final class Archiver {
         let waiting = shippers.first { all.contains(where: $0.awaits) }
         status.forgettingObstacle = waiting.map {
             "waiting for \($0.flag) to archive the files that go"
-                + ($0.isFailing ? "; it fails, so repair it as the log says, or restart the member without that flag" : "")
+                + ($0.isFailing
+                    ? "; it fails, so repair it as the log says. Changing or removing the flag discards those files" : "")
         }
         guard !baseMaker.isRunning, waiting == nil else { return }
         for item in all { for shipper in shippers { shipper.handleRemoval(of: item) } }

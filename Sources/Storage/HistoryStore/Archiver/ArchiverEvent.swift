@@ -35,7 +35,7 @@ package enum ArchiverEvent: Sendable {
 
     package var isWarning: Bool {
         switch self {
-        case .pruned, .segmentClosed, .archivedByPeer, .withheld, .resumed, .baseMade, .shippingRecovered: false
+        case .pruned, .segmentClosed, .archivedByPeer, .resumed, .baseMade, .shippingRecovered: false
         default: true
         }
     }
@@ -45,7 +45,8 @@ package enum ArchiverEvent: Sendable {
         switch self {
         case .segmentClosed, .archivedByPeer: nil
         case .withheld(let destination, let index):
-            "\(destination) is newer than the last forget, so it gets no file with an entry up to index \(index)"
+            "\(destination) may be newer than the last forget, so it gets no file with an entry up to index \(index), and no base "
+                + "snapshot until that has finished here; if it is not a new archive, look for a gap with etcliteutl verify"
         // The history's own limit counts as a full disk too, so the message does not blame the device.
         case .interrupted(let index, .diskFull(let reason)):
             "the history has a gap from index \(index) on: \(reason); writes are not affected, but cannot be reverted. "

@@ -33,6 +33,7 @@ final class Shipper {
     private var isPostponed = false
     private var tail: Delivery.Tail?
     private var logEndAtStart: UInt64 = 0
+    private var caughtUpIndex: UInt64 = 0
     /// False while a shutdown or a `forget` waits for the archive.
     var mayWaitForPeers = true
     private(set) var progress = ArchiveProgress()
@@ -79,7 +80,13 @@ final class Shipper {
     /// Call in each step, once the member has caught up.
     func update(caughtUpAt index: UInt64, forgetting: Forgetting?) {
         self.forgetting = forgetting
+        caughtUpIndex = index
         if progress.firstEntry == 0 { startOver(after: index) }
+        // The members that were present have run their command for all that is forgotten, and the archive may be a clean one by now.
+        if case .command = destination, let entry = forgetting?.entry, entry > logEndAtStart, entry <= index, !isWithholding {
+            progress.firstEntry = entry + 1
+            store()
+        }
         if let forgetting, isWithholding, !hasReportedWithholding {
             host.report(.withheld(destination: flag, upTo: forgetting.upTo))
         }
@@ -155,7 +162,12 @@ final class Shipper {
         if !isStored { store() }
         var unusable: [(item: HistoryItem, error: StorageError)] = []
         for delivery in running {
-            guard let result = delivery.job.result else { continue }
+            guard var result = delivery.job.result else { continue }
+            // Starting over would let the `forget` erase writes that no archive has.
+            if case .success(.filesMissing(let path)) = result, forgetting?.entry ?? 0 > caughtUpIndex {
+                result = .failure(
+                    .failed("\(path) lacks its files; mount its volume, or restart the member if you have emptied it"))
+            }
             running.removeAll { $0.job === delivery.job }
             isPostponed = false
             switch result {
@@ -263,7 +275,7 @@ final class Shipper {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
                 // A command may move the files away.
-                let expected = settings.archiveCommand == nil && progress.timeline == item.timeline ? progress.end : nil
+                let expected = settings.archiveCommand == nil ? progress.lastIndex(of: item.timeline) : nil
                 if !item.file.isBase { waitingSince = now }
                 let newest = peers.files(of: item.timeline).compactMap(\.last)
                 let job = ArchiverJob(.archive, on: host) { [isNew, tail] (cancellation) throws(StorageError) in

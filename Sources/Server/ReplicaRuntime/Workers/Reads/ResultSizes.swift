@@ -9,6 +9,7 @@ extension LoopMessage {
         case .v3Read(_, .done(let page, _)): page.bytes + min(page.cursorBytes, RangeLimit.page.bytes)
         // Thousands of streams may catch up at once, each with its own copy of the same large events.
         case .changes(_, let events, _, _): events.reduce(0) { $0 + $1.state.bytes + ($1.previous?.bytes ?? 0) }
+        case .watch(_, _, let lookup, _): lookup.bytes
         case .leaseKeys(_, let keys?): keys.reduce(0) { $0 + KeyValue(key: $1).bytes }
         default: 0
         }
