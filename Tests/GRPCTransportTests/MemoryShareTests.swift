@@ -79,7 +79,7 @@ struct MemoryShareTests {
         }
         calls[0].close()
         runGrants()
-        #expect(granted.prefix(4) == [19, 1, 18, 2])
+        #expect(granted.prefix(4) == [19, 1, 2, 3])
     }
 
     @Test func callsThatHoldRequestsAndNeedMoreAllFinish() {

@@ -14,10 +14,10 @@ struct UnreadTests {
         let client = try server.client()
         client.send(String(repeating: Self.get("/large"), count: 40))
         #expect(try server.eventually { listener, _ in listener.requestsTotal > 0 })
-        // The kernel accepts a few megabytes, and one 3 MB response waits in the server.
+        // The kernel accepts a few megabytes, and one 3 MB response waits in the server, in a buffer of 4 MiB.
         for _ in 0..<20 {
             pause(milliseconds: 20)
-            #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } < 4_000_000)
+            #expect(try server.onLoop { listener, _ in listener.budget.usedBytes } < 4_300_000)
         }
         #expect(try server.onLoop { listener, _ in listener.requestsTotal } < 10)
         for _ in 0..<40 {

@@ -94,15 +94,18 @@ final class WatchResponder: WatchSink, GuardedCall {
 
     func push(_ event: SharedEvent, twice: Bool) {
         if endIfRevoked() || !exchange.isOpen { return }
-        let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
         // An event from the history is this watcher's own copy. Without room, the watch reads it again later.
-        if chunk.framed.readableBytes > MemoryAccount.smallResponseBytes, event.event.index <= startIndex ?? 0, let target {
-            let isAdmitted = exchange.account.reserve(.response, chunk.framed.readableBytes) { [self] in
+        func admits(_ bytes: Int) -> Bool {
+            guard bytes > MemoryAccount.smallResponseBytes, event.event.index <= startIndex ?? 0, let target else { return true }
+            return exchange.account.reserve(.response, bytes) { [self] in
                 isUnchecked = true
                 start(target.path, recursive: target.isRecursive)
             }
-            guard isAdmitted else { return cancel() }
         }
+        guard admits(event.event.node.value.count + (event.event.previous?.value.count ?? 0)) else { return cancel() }
+        let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
+        // Escapes can make it six times as large.
+        guard admits(chunk.framed.readableBytes) else { return cancel() }
         guard isStream else {
             leaveGuard()
             exchange.push(chunk)

@@ -1,3 +1,4 @@
+import MVCC
 import NIOCore
 import TestSupport
 import Testing
@@ -60,7 +61,7 @@ struct WebSocketTests {
         let pong = try nextFrame(client)
         #expect(pong.opcode == 10 && pong.data == Array("still there?".utf8))
         for id in 1...3 { #expect(String(decoding: try nextFrame(client).data, as: UTF8.self).contains(#""watch_id":"\#(id)""#)) }
-        #expect(try server.eventuallyAtListener { $0.budget.usedBytes == 0 })
+        #expect(try server.eventuallyAtListener { $0.budget.usedBytes == 3 * KeyRange([0x61]).watchBytes })
         client.send(frame(8, ""))
         #expect(try nextFrame(client).opcode == 8)
         #expect(try server.eventually { $0.openStreams == 0 })

@@ -31,8 +31,10 @@ final class MemoryLedger {
         fileprivate var usage = Usage()
         fileprivate var clientCount = 0
         fileprivate var lastTurn = 0
-        /// Every other turn goes to its newest claim, which would otherwise wait for any number of stalled ones.
-        fileprivate var prefersNewest = false
+        /// The last client that began to wait while it held nothing. It must not wait for any number of stalled ones, so it may use
+        /// the whole share, and gets every other turn at the overdraft.
+        fileprivate weak var newcomer: Client?
+        fileprivate var prefersNewcomer = false
         /// The number of holds on each shared buffer, by its address.
         fileprivate var holds: [UInt: Int] = [:]
         /// Hosts have none, because a client may have any number of addresses.
@@ -178,7 +180,8 @@ final class MemoryLedger {
             return client.usage.state + bytes <= (share - caller.usage.state + client.usage.state) / 8 * 7
         }
         // The last part is for the caller's connections that neither hold nor wait for anything.
-        return caller.usage.buffers + bytes <= (client.usage.buffers + client.claimedBytes == 0 ? share : share / 8 * 7)
+        let isIdle = client.usage.buffers == 0 && (client.claimedBytes == 0 || caller.newcomer === client)
+        return caller.usage.buffers + bytes <= share - (isIdle ? 0 : max(share / 8, min(share / 2, maxBytes / 32)))
     }
 
     private func minShare(of caller: Caller) -> Int { caller.hasMinShare ? maxBytes / 4 / max(4, minShareCount) : 0 }
@@ -193,7 +196,7 @@ final class MemoryLedger {
         overdraft = holder
         lastNumber += 1
         holder.client.caller.lastTurn = lastNumber
-        holder.client.caller.prefersNewest.toggle()
+        holder.client.caller.prefersNewcomer.toggle()
     }
 
     // MARK: Waiting
@@ -203,6 +206,7 @@ final class MemoryLedger {
         lastNumber += 1
         claim.number = lastNumber
         claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(claim, from: claim.holder.buffers > 0)
+        if client.claimedBytes + client.usage.buffers == 0 { client.caller.newcomer = client }
         client.claimedBytes += claim.bytes
         if !exchange(&client.isListed, with: true) { waiting.append(client) }
     }
@@ -234,7 +238,7 @@ final class MemoryLedger {
         }
         func turn(_ claim: Claim) -> (Int, Int) {
             let caller = claim.holder.client.caller
-            return (caller.lastTurn, caller.prefersNewest ? -claim.number : claim.number)
+            return (caller.lastTurn, caller.prefersNewcomer && caller.newcomer === claim.holder.client ? 0 : claim.number)
         }
         if overdraft == nil, let claim = waiting.compactMap(\.oldestClaim).min(by: { turn($0) < turn($1) }) {
             beginOverdraft(claim.holder)
