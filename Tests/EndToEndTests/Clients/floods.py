@@ -328,6 +328,8 @@ def start_member(cleanup):
 
     flags = ["--data-dir", DIRECTORY + "/data", "--listen-client-urls", url, "--advertise-client-urls", url, "--bcrypt-cost=4"]
     flags += ["--listen-peer-urls", f"http://127.0.0.1:{PEER_PORT}", "--auth-token-ttl=3600"]
+    # Writes are applied in the order of their arrival. This lengthens their timeout, so that the result does not depend on the CPU.
+    flags += ["--election-timeout=50000"]
     flags += [] if cgroup else [f"--memory-budget={LIMIT // 2}"]
     member = subprocess.Popen([PROGRAM] + flags, stderr=open(DIRECTORY + "/log", "w"), preexec_fn=confine)
     cleanup.callback(member.wait)
