@@ -86,7 +86,7 @@ extension V3 {
                     response,
                     simple: { Lines("User: \(name)", "Roles:" + response.roles.map { " " + $0 }.joined()) }, fields: nil)
             }
-            invocation.console.safeLine("User:  \(name)")
+            invocation.console.safeLine("User: \(name)")
             for role in response.roles {
                 invocation.console.line("")
                 try invocation.printer.print(
