@@ -26,6 +26,14 @@ struct HealthCheckTests {
         return check.findings(in: Configuration(voters: [1, 2, 3].map { MemberID($0) }), isOutOfService: false)
     }
 
+    @Test func peerThatNeverReportedIsUnheardOnlyAfterTwoElectionTimeouts() {
+        var check = HealthCheck(FakeHost.configuration())
+        for tick in 1...9 {
+            check.observe(.init(), after: 250)
+            #expect(check.report(for: MemberID(2), isServing: true, canWriteLog: true).hearsReceiver == (tick < 9))
+        }
+    }
+
     @Test func diskHangsAloneAfterTwoElectionTimeouts() {
         #expect(findings(.init(log: blocked, state: blocked), ticks: 7) == .init())
         #expect(findings(.init(log: blocked), ticks: 8) == .init(log: .hangingAlone))

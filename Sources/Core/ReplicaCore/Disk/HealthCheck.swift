@@ -154,7 +154,8 @@ struct HealthCheck {
         var report = HealthReport()
         report.isServing = isServing
         report.canWriteLog = canWriteLog
-        report.hearsReceiver = peers.contains { $0.id == member }
+        // A member that has just started has not waited for a report yet.
+        report.hearsReceiver = now <= 2 * timeout || peers.contains { $0.id == member }
         report.commit = commit
         report.logMilliseconds = log.delay
         report.stateMilliseconds = state.delay
