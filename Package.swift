@@ -307,7 +307,7 @@ let targets: [Target] = [
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "Presentation", "EtcdProto", "GRPCTransport",
-            "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets",
+            "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery",
             protobuf,
         ] + nio,
         exclude: ["Clients"]),

@@ -3,82 +3,8 @@ import Kubernetes
 import Presentation
 import Testing
 
-/// Objects are named by their keys below `/registry/`. An object's UID is its name unless one is given.
 @Suite("Selecting and ordering what a Kubernetes deletion removed")
-final class UndeletePlanTests {
-    private static let crd = "apiextensions.k8s.io/customresourcedefinitions/dbs.example.com"
-    private var states: [ObjectKey: KeyState] = [:]
-    private var changes: [KeyChange] = []
-    private var seconds: Int64 = 0
-
-    private func key(_ path: String) -> ObjectKey {
-        ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path)
-    }
-
-    private func write(_ path: String, _ value: String?) {
-        let (key, revision) = (key(path), Int64(changes.count + 1))
-        let after = value.map { KeyState(value: Array($0.utf8), created: states[key]?.created ?? revision, modified: revision) }
-        changes.append(
-            KeyChange(
-                space: .v3, key: key.bytes(), index: UInt64(revision), revision: revision, time: seconds * 1_000_000_000,
-                user: nil,
-                client: [], action: value == nil ? .delete : .put, before: states[key], after: after))
-        states[key] = after
-    }
-
-    private func put(
-        _ paths: String..., uid: String? = nil, owners: [String] = [], kind: String = "Deployment", marked: Bool = false,
-        spec: String = "{}"
-    ) {
-        let references = owners.map { #"{"apiVersion":"apps/v1","kind":"\#(kind)","name":"\#($0)","uid":"\#($0)"}"# }
-        let more = #""ownerReferences":[\#(references.joined(separator: ","))]"# + (marked ? #","deletionTimestamp":"t""# : "")
-        for path in paths {
-            write(
-                path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(uid ?? key(path).name)",\#(more)},"spec":\#(spec)}"#)
-        }
-    }
-
-    private func delete(_ paths: String...) { for path in paths { write(path, nil) } }
-
-    private var deletions: [Deletion] {
-        var log = DeletionLog()
-        for change in changes { log.add(change) }
-        return log.deletions()
-    }
-
-    private var groups: [[String]] { deletions.map { $0.removals.map(\.node.key.name) } }
-
-    private func plan(_ root: String, force: Bool = false) throws -> (plan: UndeletePlan, cluster: ClusterState) {
-        let deletion = try #require(deletions.first { $0.root.node.key.name == root })
-        var (before, cluster) = ([ObjectKey: KeyState](), ClusterState())
-        for change in changes where change.index < deletion.root.change.index {
-            before[try #require(ObjectKey(change.key))] = change.after
-        }
-        var plan = UndeletePlan(deletion, before: before, isForced: force)
-        let wanted = cluster.keysToRead(for: plan)
-        cluster.states = states.filter { wanted.contains($0.key) }
-        for (key, state) in states where key.resource == "services" { cluster.addService(key, state.value) }
-        plan.compare(with: cluster)
-        return (plan, cluster)
-    }
-
-    private func verdicts(_ root: String, force: Bool = false) throws -> [String: UndeletePlan.Verdict] {
-        Dictionary(uniqueKeysWithValues: try plan(root, force: force).plan.items.map { ($0.key.name, $0.verdict) })
-    }
-
-    private var order: [[[String]]] {
-        let nodes = states.sorted { $0.key.bytes().lexicographicallyPrecedes($1.key.bytes()) }.map {
-            ObjectNode($0.key, value: $0.value.value)
-        }
-        return WriteOrder(nodes).stages.map { $0.map { $0.map { nodes[$0].key.name } } }
-    }
-
-    init() {
-        put("namespaces/n", "deployments/n/web")
-        put("replicasets/n/set", owners: ["web"])
-        put("pods/n/pod", owners: ["set"])
-    }
-
+final class UndeletePlanTests: ObjectHistory {
     @Test func namespaceTakesItsContentsButNothingEarlierLaterOrElsewhere() {
         put(
             "secrets/n/earlier", "secrets/n/later", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease",
@@ -106,7 +32,7 @@ final class UndeletePlanTests {
         put("pods/n/transient", owners: ["set"])
         put("replicasets/n/set", owners: ["web"], marked: true)
         delete("pods/n/pod", "pods/n/transient")
-        #expect(try verdicts("web") == ["web": .rescue, "set": .rescue, "pod": .restore])
+        #expect(try verdicts("web") == ["web": .rescue, "set": .rescue, "pod": .restore, "transient": .transient])
         #expect(try plan("web").plan.items.allSatisfy { !$0.node.isTerminating })
     }
 
@@ -121,26 +47,26 @@ final class UndeletePlanTests {
         #expect(try verdicts("web") == ["web": .restore, "set": .staysOrphaned])
     }
 
-    @Test func dependentOfADependentGetsItsOwnersInASecondWrite() throws {
+    @Test func secretOfADependentGetsItsOwnersInASecondWrite() throws {
         func field(_ number: UInt8, _ text: String) -> String {
             String(decoding: [number << 3 | 2, UInt8(text.utf8.count)], as: UTF8.self) + text
         }
-        func pod(_ owner: String, status: String) -> String {
-            let metadata = [field(5, "pod"), owner, field(14, "finalizer")].joined()
-            return ["k8s\0", field(1, field(2, "Pod")), field(2, field(1, metadata) + field(3, status)), field(3, "")].joined()
+        func secret(_ owner: String, status: String) -> String {
+            let metadata = [field(5, "login"), owner, field(14, "finalizer")].joined()
+            return ["k8s\0", field(1, field(2, "Secret")), field(2, field(1, metadata) + field(3, status)), field(3, "")].joined()
         }
         func next() throws -> String {
-            let item = try #require(try plan("web").plan.items.first { $0.key.name == "pod" })
+            let item = try #require(try plan("web").plan.items.first { $0.key.name == "login" })
             return String(decoding: item.next(after: states[item.key]).value, as: UTF8.self)
         }
         let owner = field(13, field(4, "set"))
-        write("pods/n/pod", pod(owner, status: "old"))
-        delete("deployments/n/web", "replicasets/n/set", "pods/n/pod")
-        #expect(try next() == pod("", status: "old"))
-        write("pods/n/pod", pod("", status: "new"))
-        #expect(try next() == pod(owner, status: "new"))
-        write("pods/n/pod", try next())
-        #expect(try verdicts("web")["pod"] == .present)
+        write("secrets/n/login", secret(owner, status: "old"))
+        delete("deployments/n/web", "replicasets/n/set", "secrets/n/login")
+        #expect(try next() == secret("", status: "old"))
+        write("secrets/n/login", secret("", status: "new"))
+        #expect(try next() == secret(owner, status: "new"))
+        write("secrets/n/login", try next())
+        #expect(try verdicts("web")["login"] == .present)
     }
 
     @Test func deletionEndsSoonAfterItsRescue() {
@@ -184,12 +110,13 @@ final class UndeletePlanTests {
     }
 
     @Test func objectThatWasDeletedAgainNeedsForce() throws {
-        delete("replicasets/n/set", "pods/n/pod")
+        put("secrets/n/login", owners: ["set"])
+        delete("replicasets/n/set", "secrets/n/login")
         put("replicasets/n/set", owners: ["web"], spec: "1")
-        put("pods/n/pod", owners: ["set"])
-        delete("pods/n/pod")
-        #expect(try verdicts("set") == ["set": .present, "pod": .deletedAgain])
-        #expect(try verdicts("set", force: true) == ["set": .present, "pod": .restore])
+        put("secrets/n/login", owners: ["set"])
+        delete("secrets/n/login")
+        #expect(try verdicts("set") == ["set": .present, "login": .deletedAgain])
+        #expect(try verdicts("set", force: true) == ["set": .present, "login": .restore])
     }
 
     @Test(arguments: [
@@ -199,25 +126,24 @@ final class UndeletePlanTests {
         put("services/specs/n/old", spec: spec)
         put("ipaddresses/ip", spec: #"{"parentRef":{"resource":"services","namespace":"n","name":"old"}}"#)
         delete("services/specs/n/old", "ipaddresses/ip")
-        #expect(try verdicts("old") == ["old": .restore, "ip": .restore])
-        #expect(try plan("old").plan.items.map(\.isDelayed) == [false, true])
+        #expect(try verdicts("old") == ["old": .restore, "ip": .regenerated])
         put("services/specs/m/new", spec: spec)
         #expect(
             try verdicts("old") == [
-                "old": .addressTaken(address, by: key("services/specs/m/new")), "ip": .needsOwner("Service old"),
+                "old": .addressTaken(address, by: key("services/specs/m/new")), "ip": .regenerated,
             ])
     }
 
     @Test func claimHasACaveatUnlessItsVolumeWasRetainedForIt() throws {
         func caveat() throws -> String {
             let (plan, cluster) = try self.plan("claim")
-            return cluster.caveat(for: plan.items[0]) ?? ""
+            return plan.caveat(for: plan.items[0], in: cluster, now: 0) ?? ""
         }
         put("persistentvolumeclaims/n/claim", spec: #"{"volumeName":"disk"}"#)
         delete("persistentvolumeclaims/n/claim")
         #expect(try caveat().contains("disk is gone"))
         put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"other"}}"#)
-        #expect(try caveat().contains("another claim"))
+        #expect(try verdicts("claim")["claim"]?.isWrite == false)
         put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"claim"},"persistentVolumeReclaimPolicy":"Delete"}"#)
         #expect(try caveat().contains("may be gone"))
         put("persistentvolumes/disk", spec: #"{"claimRef":{"uid":"claim"},"persistentVolumeReclaimPolicy":"Retain"}"#)
@@ -244,7 +170,8 @@ final class UndeletePlanTests {
         put("replicasets/n/set", owners: ["web"])
         var (plan, cluster) = try plan("web")
         if isHeld { put("replicasets/n/set", owners: ["web"], marked: true) } else { delete("replicasets/n/set") }
-        (cluster.states, cluster.written) = (states, [key("replicasets/n/set")])
+        cluster.update(states)
+        cluster.written = [key("replicasets/n/set")]
         plan.compare(with: cluster)
         #expect(plan.missing.map(\.key.name) == ["set"])
     }
@@ -257,7 +184,7 @@ final class UndeletePlanTests {
         }
         #expect(try verdicts("n") == ["n": .rescue, "bare": .stopping, "pod": .regenerated])
         delete("pods/n/bare", "pods/n/pod")
-        #expect(try verdicts("n") == ["n": .rescue, "bare": .restore, "pod": .restore])
+        #expect(try verdicts("n") == ["n": .rescue, "bare": .restore, "pod": .regenerated])
         delete("minions/host")
         #expect(try verdicts("n") == ["n": .rescue, "bare": .needsNode(key("minions/host")), "pod": .regenerated])
         put("pods/n/bare", "pods/n/pod", uid: "new")
@@ -272,7 +199,7 @@ final class UndeletePlanTests {
         #expect(try verdicts("web")["set"] == .restore)
         put("replicasets/n/set", uid: "third")
         delete("replicasets/n/set")
-        #expect(try verdicts("web")["set"] == .deletedAgain)
+        #expect(try verdicts("web")["set"] == .cleanedUp)
     }
 
     @Test func editOrRevocationWhileTheOwnerIsHeldHasACaveat() throws {
@@ -281,7 +208,7 @@ final class UndeletePlanTests {
         put("secrets/n/rotated", owners: ["web"], spec: "1")
         delete("rolebindings/n/revoked", "deployments/n/web", "secrets/n/rotated", "secrets/n/same")
         let (plan, cluster) = try plan("web")
-        #expect(plan.items.filter { cluster.caveat(for: $0) != nil }.map(\.key.name) == ["revoked", "rotated"])
+        #expect(plan.items.filter { plan.caveat(for: $0, in: cluster, now: 0) != nil }.map(\.key.name) == ["rotated", "revoked"])
     }
 
     @Test func ownerTakesNothingOutsideItsNamespace() {
@@ -295,11 +222,12 @@ final class UndeletePlanTests {
         #expect(key("roles/n/--force").argumentText == "roles/--force -n n")
     }
 
-    @Test func rolloutThatCannotBeDelayedHasACaveat() throws {
-        put("replicasets/n/set", "replicasets/n/next", owners: ["web"], spec: #"{"replicas":1}"#)
-        delete("deployments/n/web", "replicasets/n/set", "replicasets/n/next")
-        let (plan, cluster) = try plan("web")
-        #expect(cluster.caveat(for: plan.items[0])?.contains("rollout") == true)
+    @Test func olderReplicaSetComesFirstAndTheThirdLevelWaits() throws {
+        put("replicasets/n/next", owners: ["web"])
+        delete("deployments/n/web", "replicasets/n/next", "replicasets/n/set", "pods/n/pod")
+        let plan = try plan("web").plan
+        #expect(
+            plan.order.positions.map { "\(plan.items[$0].key.name) \(plan.waves[$0])" } == ["web 0", "set 0", "next 0", "pod 1"])
     }
 
     @Test func containersComeFirstFamiliesTogetherAndEncryptedValuesLast() {

@@ -40,6 +40,9 @@ extension JSONValue {
         }
     }
 
+    /// Nil unless the value is an integer of 32 bits, as Kubernetes' counts are.
+    var count: Int? { scalarText.flatMap { Int32($0) }.map { Int($0) } }
+
     /// Returns the object with one member replaced, added or, for nil, removed. Any other value is returned as it is.
     package func setting(_ name: String, to value: JSONValue?) -> JSONValue {
         guard case .object(var members) = self else { return self }

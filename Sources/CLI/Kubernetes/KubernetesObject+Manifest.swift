@@ -1,15 +1,19 @@
 import GoCompat
 
 extension KubernetesObject {
-    /// `ownerReferences` is among them because the garbage collector deletes an object whose owner is gone.
     private static let serverMetadata = [
         "uid", "resourceVersion", "generation", "selfLink", "creationTimestamp", "deletionTimestamp",
         "deletionGracePeriodSeconds",
-        "ownerReferences",
     ]
 
     /// The object without the fields that tie it to one incarnation, so that `kubectl apply` can create or update it.
-    package var manifest: JSONValue {
+    ///
+    /// - Parameter owners: The UIDs of the owners to keep. The garbage collector deletes an object whose owners are gone.
+    package func manifest(keepingOwners owners: Set<String> = []) -> JSONValue {
+        let kept = (tree.member("metadata", "ownerReferences")?.elements ?? []).filter {
+            owners.contains($0.member("uid")?.scalarText ?? "")
+        }
+        let fields = tree.member("metadata")?.setting("ownerReferences", to: kept.isEmpty ? nil : .array(kept))
         var paths = [["status"]] + Self.serverMetadata.map { ["metadata", $0] }
         // kube-apiserver derives these from the UID, and rejects a new Job that has others.
         if metadata.apiVersion == "batch/v1", metadata.kind == "Job", tree.member("spec", "manualSelector") != .bool(true) {
@@ -18,7 +22,7 @@ extension KubernetesObject {
                 paths += [["metadata", "labels", label], ["spec", "template", "metadata", "labels", label]]
             }
         }
-        return paths.reduce(tree) { $0.removing(path: $1[...]) }.sortedByName
+        return paths.reduce(tree.setting("metadata", to: fields)) { $0.removing(path: $1[...]) }.sortedByName
     }
 }
 

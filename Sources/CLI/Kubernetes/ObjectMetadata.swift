@@ -20,6 +20,11 @@ package struct ObjectMetadata: Equatable, Sendable {
     /// As in RFC 3339. Set while the object is terminating.
     package var deletionTimestamp: String?
     package var finalizers: [String] = []
+    package var labels: [String: String] = [:]
+    /// Only the short ones. Others may hold a copy of the whole object.
+    package var annotations: [String: String] = [:]
+
+    private static let maxAnnotationBytes = 253
 
     /// Returns nil if the value is not a Kubernetes object, or is encrypted (see `StoredValue.isEncrypted`).
     package init?(_ value: [UInt8]) {
@@ -42,6 +47,10 @@ package struct ObjectMetadata: Equatable, Sendable {
         for case (let number, .bytes(let bytes)) in message.fields {
             if number == 13, let owner = ProtobufMessage(bytes) {
                 owners.append(Owner(apiVersion: owner.text(5), kind: owner.text(1), name: owner.text(3), uid: owner.text(4)))
+            } else if number == 11, let entry = ProtobufMessage(bytes) {
+                labels[entry.text(1)] = entry.text(2)
+            } else if number == 12, let entry = ProtobufMessage(bytes), entry.bytes(2)?.count ?? 0 <= Self.maxAnnotationBytes {
+                annotations[entry.text(1)] = entry.text(2)
             } else if number == 14 {
                 finalizers.append(String(decoding: bytes, as: UTF8.self))
             }
@@ -76,6 +85,12 @@ package struct ObjectMetadata: Equatable, Sendable {
             case "deletionTimestamp":
                 let time = try reader.readText()
                 deletionTimestamp = time.isEmpty ? nil : time
+            case "labels": try reader.readMembers { labels[$0] = try $1.readText() }
+            case "annotations":
+                try reader.readMembers { name, reader in
+                    let text = try reader.readText()
+                    if text.utf8.count <= Self.maxAnnotationBytes { annotations[name] = text }
+                }
             case "finalizers": finalizers = try reader.readElements { try $0.readText() }
             case "ownerReferences": owners = try reader.readElements(Self.readOwner)
             default: try reader.skipValue()

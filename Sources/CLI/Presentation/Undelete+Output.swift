@@ -21,19 +21,48 @@ extension ObjectKey {
     }
 }
 
+extension KeyChange {
+    package var timeText: String { time == 0 ? "unknown time" : TimeText.seconds(time) }
+}
+
+extension Collection<ObjectKey> {
+    /// For example `3 objects (1 deployments, 2 secrets)`.
+    package var countsText: String {
+        let kinds = counts.map { "\($0.count) \($0.resource)" }.joined(separator: ", ")
+        return "\(count) \(count == 1 ? "object" : "objects") (\(SafeText.escaped(kinds.utf8)))"
+    }
+}
+
+extension [Deletion] {
+    /// Indented lines for the largest deletions.
+    package var lines: [String] {
+        let shown = sorted { $0.keys.count > $1.keys.count }.prefix(count > 6 ? 5 : 6).sorted {
+            $0.root.change.index < $1.root.change.index
+        }
+        return (shown.map(\.text) + (shown.count < count ? ["and \(count - shown.count) more deletions"] : [])).map { "  " + $0 }
+    }
+}
+
+extension Burst {
+    package var text: String { "\(first.timeText)  \(deletions.keys.countsText)" + (isUndone ? ", restored" : "") }
+
+    package func json(command: String) -> JSONValue {
+        JSONValue(fields: [
+            ("time", TimeText.json(first.time)), ("objects", JSONValue(objectCount)),
+            ("counts", JSONValue(fields: counts.map { ($0.resource, JSONValue($0.count)) })), ("command", JSONValue(command)),
+            ("deletions", .array(deletions.map(\.json))),
+        ])
+    }
+}
+
 extension Deletion {
     private var state: String { root.returnedAt != nil ? "restored" : root.removedAt != nil ? "deleted" : "terminating" }
 
-    private var counts: [(resource: String, count: Int)] {
-        Dictionary(grouping: removals.dropFirst(), by: \.node.key.qualifiedResource).map { ($0.key, $0.value.count) }.sorted {
-            $0 < $1
-        }
-    }
+    private var counts: [(resource: String, count: Int)] { keys.subtracting([root.key]).counts }
 
     package var text: String {
-        let time = root.change.time == 0 ? "unknown time" : TimeText.seconds(root.change.time)
         let parts = counts.map { "\($0.count) \($0.resource)" } + (orphans.isEmpty ? [] : ["\(orphans.count) orphaned"])
-        return "\(time)  index \(root.change.index)  \(state)  \(root.node.key.argumentText)"
+        return "\(root.change.timeText)  index \(root.change.index)  \(state)  \(root.node.key.argumentText)"
             + (parts.isEmpty ? "" : "  with " + SafeText.escaped(parts.joined(separator: ", ").utf8))
     }
 
@@ -54,15 +83,35 @@ extension UndeletePlan.Item {
         case .rescue: ("rescue", "it is terminating, and gets its state from before the deletion")
         case .adopt: ("adopt", "it gets its owner reference back")
         case .present: ("present", nil)
-        case .regenerated: ("skip", "Kubernetes replaces it with an equivalent")
+        case .regenerated: ("skip", "its controller makes a new one")
+        case .cleanedUp: ("skip", "it came back, and its controller has cleaned it up")
+        case .transient: ("skip", "it was created and deleted during the accident; if you need it, undelete it by name")
+        case .superseded:
+            ("conflict", "the history has a later state of this name, but not its deletion; `kube get` prints that state")
+        case .ambiguous(let other):
+            (
+                "conflict",
+                "it was deleted, created again and deleted again; undelete it by name, with --until \(change.index) or --until \(other)"
+            )
+        case .reinstalled: ("conflict", "its release was installed again since, and Helm would take this version for the latest")
+        case .contradictsCRD(let reason):
+            ("conflict", "kube-apiserver could not decode it: \(reason); adapt and apply the output of `kube get`")
+        case .unreadable(let reason):
+            (
+                "conflict",
+                "kube-apiserver may fail on it, and then on its whole kind: \(reason); add --assume-readable once you know that it can decode it"
+            )
+        case .addressOutOfRange(let address):
+            ("conflict", "no ServiceCIDR contains its cluster IP \(address); apply `kube get` without the address")
         case .replaced: ("conflict", "an object with this name was created since")
-        case .deletedAgain: ("conflict", "it was deleted again since; --force restores it")
+        case .deletedAgain: ("conflict", "it was deleted again since; --force restores it as it was before this accident")
         case .staysOrphaned: ("skip", "it lost its owner reference, and was changed or deleted since")
         case .needsContainer(let container): ("conflict", "first undelete \(container.argumentText)")
-        case .needsOwner(let owner): ("skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
+        case .needsOwner(let owner):
+            (isMissing ? "conflict" : "skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
         case .namespaceReplaced:
             ("conflict", "its namespace was created again, perhaps for someone else; --force restores it there")
-        case .stopping: ("conflict", "its kubelet is stopping it, which cannot be cancelled; repeat this once it is gone")
+        case .stopping: ("restore", "once its kubelet has stopped it, which cannot be cancelled")
         case .needsNode(let node): ("conflict", "its node \(node.name) is gone; apply `kube get` without the nodeName")
         case .needsClaim(let claim):
             (
@@ -89,5 +138,45 @@ extension UndeletePlan.Item {
             ("uid", node.metadata?.uid), ("status", outcome.status), ("reason", outcome.reason), ("warning", caveat),
         ]
         return JSONValue(fields: key.fields + details.map { name, text in (name, text.map { JSONValue($0) }) })
+    }
+}
+
+extension UndeletePlan {
+    /// For example `7 to write, 2 skipped, 1 in conflict`. Each object counts once.
+    package var summary: String {
+        let groups: [(String, (Item) -> Bool)] = [
+            ("to write", { $0.verdict.isPending }), ("back", { $0.verdict == .present }),
+            ("skipped", { !$0.isMissing && $0.verdict != .present }), ("in conflict", { $0.isMissing && !$0.verdict.isPending }),
+        ]
+        return groups.map { (name: $0, count: items.count(where: $1)) }.filter { $0.count > 0 }.map { "\($0.count) \($0.name)" }
+            .joined(separator: ", ")
+    }
+}
+
+extension WorkloadCheck.Repair {
+    package var text: String {
+        switch self {
+        case .reset: "\(key.argumentText) has counted its deleted Pods as failures, and gets its earlier state back."
+        case .wake: "\(key.argumentText) lacks Pods, and its controller is woken."
+        }
+    }
+}
+
+extension WorkloadCheck.Shortfall {
+    /// Says what is missing, and what cures it.
+    package var text: String {
+        let name = key.argumentText
+        if hasFailed {
+            return "\(name) has failed. See why with `kubectl describe \(name)`, and create it again from `kube get`."
+        }
+        let cure =
+            if found.ready < min(found.active, wanted.ready) {
+                "`kubectl describe pods` shows why they are not ready"
+            } else if found.stopping > 0 {
+                "It may be waiting for \(found.stopping) old Pods that have not stopped; check their nodes"
+            } else {
+                "If `kubectl events` shows no reason, restart kube-controller-manager"
+            }
+        return "\(name) has \(found.active) of \(wanted.active) Pods, and \(found.ready) of \(wanted.ready) ready. \(cure)."
     }
 }

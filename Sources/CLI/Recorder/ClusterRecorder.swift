@@ -29,6 +29,8 @@ package final class ClusterRecorder {
     private let directory: RecordingDirectory
     private var store: RecordingStore?
     private var needsListing = false
+    /// Set when a comparison in the background has failed, until one has succeeded.
+    private var comparesFirst = false
     private var mismatches = Mismatches()
     private var hasFollowed = false
     /// Set when several watches have gained nothing over one.
@@ -72,24 +74,36 @@ package final class ClusterRecorder {
                 defer { delay = backoff }
                 let store = try synchronize(with: source, head)
                 report("recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
-                (hasFollowed, reportedFailures, mismatches) = (true, [], Mismatches())
+                (hasFollowed, comparesFirst, reportedFailures, mismatches) = (true, false, [], Mismatches())
                 do { try follow(source, into: store) } catch RecorderError.unrecordable(let reason) {
+                    try store.comparison?.finish()
+                    store.comparison = nil
                     report("\(reason); listing the keys again")
                     try store.writeLog()
                     try self.store.take()?.close()
                     needsListing = true
                 }
             } catch { try handle(error, of: endpoint) }
-            do { if let store { try commit(store) } } catch { try handle(error, of: endpoint) }
+            do { try endAttempt() } catch { try handle(error, of: endpoint) }
+            status.noteInterruption()
             pause(for: delay)
         }
         try store.take()?.close()
+    }
+
+    /// Unconfirmed changes stay readable while etcd is unreachable, unless their comparison has failed.
+    private func endAttempt() throws {
+        guard let store else { return }
+        guard store.comparison != nil else { return try commit(store) }
+        if comparesFirst { try store.discardUnconfirmed() } else { try store.writeLog() }
+        try self.store.take()?.close()
     }
 
     private func handle(_ error: any Error, of endpoint: HTTPURL) throws {
         var text = "\(endpoint.hostHeader): \(error)"
         switch error {
         case is CancellationError: return
+        case RecorderError.unconfirmed: comparesFirst = true
         case StorageError.diskFull, StorageError.locked:
             // Without its archiver, a paused recorder gives up none of its history.
             try store.take()?.close()
@@ -114,6 +128,13 @@ package final class ClusterRecorder {
 
     private func openStore() throws -> RecordingStore {
         let opened = try RecordingStore(directory.files, settings.history, report: report)
+        guard opened.excluded == settings.excluded else {
+            try opened.close()
+            throw RecoveryError.rejected(
+                "the recording in \(directory.files.path) excludes \(opened.excluded), and cannot change to \(settings.excluded). "
+                    + "It and its archive keep what they have until you delete them. Give the earlier --exclude-prefix flags, "
+                    + "or move the directory away to start a new recording")
+        }
         store = opened
         status.noteOpened(age: WallClock.systemTime - opened.committedTime)
         pause(for: 30 * Self.second) { opened.awaitsBase }
@@ -121,17 +142,23 @@ package final class ClusterRecorder {
         return opened
     }
 
+    /// Does not wait for the comparison.
     private func commit(_ store: RecordingStore) throws {
-        try store.commit()
-        status.noteRecorded(revision: store.committedRevision, archiver: store.archiverStatus)
+        if store.comparison == nil { try store.commit() } else { try store.writeLog() }
+        status.noteRecorded(by: store)
     }
 
     // MARK: Listing
 
-    /// Returns a store whose keys are those of the cluster at the store's revision.
+    /// Returns a store whose keys are those of the cluster at the store's revision, or whose `comparison` will tell.
     private func synchronize(with source: EtcdSource, _ head: EtcdSource.Head) throws -> RecordingStore {
+        try store?.discardUnconfirmed()
         var (mayContinue, wasEqual) = (false, false)
         if let store, store.timeline.cluster.value == head.cluster, store.revision <= head.revision {
+            if !comparesFirst, !needsListing, try source.countKeys(at: store.revision) == store.keyCount() {
+                store.comparison = try BackgroundComparison(of: store, with: source, isStopping: isStopping)
+                return store
+            }
             var comparison = try ListingComparison(store)
             // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's deletions.
             let isRetained = try source.list(at: store.revision) {
@@ -159,6 +186,7 @@ package final class ClusterRecorder {
     ///
     /// - Parameter wasEqual: Whether the cluster has just shown the recorded keys at the recorded revision.
     private func replaceState(from source: EtcdSource, mayContinue: Bool, wasEqual: Bool) throws {
+        if mayContinue { try store?.retainListing() }
         var comparison = mayContinue ? try store.map(ListingComparison.init) : nil
         // It would remove history to make room for the listing's temporary files.
         store?.stopArchiver()
@@ -221,7 +249,7 @@ package final class ClusterRecorder {
                 var open: RevisionBuilder?
                 try record(response, from: source, continuing: &open, into: store)
             }
-            try compactIfDue(store, checkingWith: source)
+            try maintain(store, checkingWith: source)
             try commit(store)
             guard store.revision - first > EtcdSource.batchRevisions, let largest = batches.map(\.count).max() else {
                 nextCatchUp = WallClock.monotonic + 10 * Self.second
@@ -231,10 +259,13 @@ package final class ClusterRecorder {
         }
     }
 
-    private func compactIfDue(_ store: RecordingStore, checkingWith source: EtcdSource) throws {
-        guard WallClock.monotonic - compactedAt >= Self.compactionInterval else { return }
+    /// Continues the comparison, and compacts when that is due.
+    private func maintain(_ store: RecordingStore, checkingWith source: EtcdSource) throws {
+        if try store.comparison?.advance() == true { store.comparison = nil }
+        guard store.comparison == nil, WallClock.monotonic - compactedAt >= Self.compactionInterval else { return }
         compactedAt = WallClock.monotonic
         try store.compact()
+        try commit(store)
         // A lost deletion is the one difference that no later event has to reveal.
         if let count = try source.countKeys(at: store.revision), try count != store.keyCount() {
             throw RecorderError.interrupted("the cluster has another number of keys than the recording")
@@ -265,7 +296,7 @@ package final class ClusterRecorder {
             let isStarved =
                 message == nil && open == nil && status.sourceRevision - store.revision > 2 * EtcdSource.batchRevisions
             if isStarved, store.revision > first, now >= nextCatchUp { return }
-            try compactIfDue(store, checkingWith: source)
+            try maintain(store, checkingWith: source)
             if store.isCommitDue { try commit(store) } else if message == nil { usleep(20_000) }
         }
     }
@@ -292,7 +323,13 @@ package final class ClusterRecorder {
                 }
                 open = RevisionBuilder(revision: state.modified)
             }
-            if event.type == .delete { try open?.delete(state.key, in: store) } else { try open?.put(state) }
+            if source.excluded.contains(state.key) {
+                open?.hasExcludedKeys = true
+            } else if event.type == .delete {
+                try open?.delete(state.key, in: store)
+            } else {
+                try open?.put(state)
+            }
         }
         if !response.fragment, !response.events.isEmpty { try finish() }
     }

@@ -5,6 +5,7 @@ import GRPCTransport
 import HTTPTransport
 import MVCC
 import NIOCore
+import Recovery
 import StorageFiles
 import SwiftProtobuf
 import Synchronization
@@ -17,6 +18,19 @@ final class EtcdSource: Sendable {
     struct Head: Sendable {
         let cluster: UInt64
         let revision: Int64
+    }
+
+    /// The position of a listing.
+    struct Cursor: Sendable {
+        let revision: Int64
+        var start: [UInt8] = [0]
+        var limit: Int64 = 16
+    }
+
+    struct Page: Sendable {
+        /// In byte order, without the excluded ones.
+        var keys: [KeyValue] = []
+        var next: Cursor?
     }
 
     /// Leaves the counters room to grow.
@@ -38,6 +52,7 @@ final class EtcdSource: Sendable {
     private static let endedLeaseSeconds: Int64 = 60
 
     let url: HTTPURL
+    let excluded: ExcludedPrefixes
     private let user: (name: String, password: String)?
     private let grpc: GRPCClient
     private let token = Mutex<String?>(nil)
@@ -46,7 +61,7 @@ final class EtcdSource: Sendable {
     /// Reads the certificates, which may have been renewed, and logs in.
     init(_ url: HTTPURL, _ settings: RecorderSettings, loop: any EventLoop) throws {
         let tls = settings.tls == TLSSettings() ? TLSPolicy.system : try TLSPolicy(settings.tls)
-        (self.url, user) = (url, settings.user)
+        (self.url, user, excluded) = (url, settings.user, settings.excluded)
         grpc = GRPCClient(http: HTTPClient(eventLoop: loop).with(tls), maxMessageBytes: Self.maxMessageBytes)
         try wait { try await self.logIn() }
     }
@@ -60,34 +75,53 @@ final class EtcdSource: Sendable {
         return Head(cluster: header.clusterID, revision: header.revision)
     }
 
-    /// Nil if the revision is compacted.
-    func countKeys(at revision: Int64) throws -> Int64? { try page(from: Self.zero, at: revision, limit: nil)?.count }
-
-    /// Visits all keys at a revision, in byte order. Returns false if the revision is compacted before the end.
-    func list(at revision: Int64, _ body: (KeyValue) throws -> Void) throws -> Bool {
-        var (start, limit): ([UInt8], Int64) = ([0], 16)
-        while true {
-            let response: Etcdserverpb_RangeResponse?
-            do {
-                response = try page(from: Data(start), at: revision, limit: limit)
-            } catch GRPCClient.Failure.invalidResponse where limit > 1 {
-                // etcd limits a page only by its number of keys, so this one may have been too large.
-                limit = max(1, limit / 16)
-                continue
+    /// The number of keys that are not excluded. Nil if the revision is compacted.
+    func countKeys(at revision: Int64) throws -> Int64? {
+        try wait {
+            guard var count = try await self.read(KeyRange([0], .open), at: revision, limit: nil)?.count else { return nil }
+            for range in self.excluded.ranges {
+                guard let part = try await self.read(range, at: revision, limit: nil)?.count else { return nil }
+                count &-= part
             }
-            guard let response else { return false }
-            var bytes = 0
-            for state in response.kvs.lazy.map({ KeyValue($0) }) {
-                guard state.key.compareBytes(to: start) >= 0, state.created > 0, state.created <= state.modified,
-                    state.modified <= revision, Self.validRevisions.contains(state.version)
-                else { throw GRPCClient.Failure.invalidResponse }
-                try body(state)
-                (start, bytes) = (state.key + [0], bytes + state.bytes)
-            }
-            guard response.more else { return true }
-            guard bytes > 0 else { throw GRPCClient.Failure.invalidResponse }
-            limit = bytes < Self.pageBytes ? min(2 * limit, Self.maxPageKeys) : max(1, limit / 2)
+            return count
         }
+    }
+
+    /// Visits the keys of all pages. Returns false if the revision is compacted before the end.
+    func list(at revision: Int64, _ body: (KeyValue) throws -> Void) throws -> Bool {
+        var next: Cursor? = Cursor(revision: revision)
+        while let cursor = next {
+            guard let page = try wait({ try await self.readPage(at: cursor) }) else { return false }
+            try page.keys.forEach(body)
+            next = page.next
+        }
+        return true
+    }
+
+    /// Nil if the revision is compacted.
+    func readPage(at cursor: Cursor) async throws -> Page? {
+        var (page, next, bytes) = (Page(), cursor, 0)
+        let response: Etcdserverpb_RangeResponse?
+        do {
+            response = try await read(KeyRange(cursor.start, .open), at: cursor.revision, limit: cursor.limit)
+        } catch GRPCClient.Failure.invalidResponse where cursor.limit > 1 {
+            // etcd limits a page only by its number of keys, so this one may have been too large.
+            next.limit = max(1, cursor.limit / 16)
+            return Page(next: next)
+        }
+        guard let response else { return nil }
+        for state in response.kvs.lazy.map({ KeyValue($0) }) {
+            guard state.key.compareBytes(to: next.start) >= 0, state.created > 0, state.created <= state.modified,
+                state.modified <= cursor.revision, Self.validRevisions.contains(state.version)
+            else { throw GRPCClient.Failure.invalidResponse }
+            if !excluded.contains(state.key) { page.keys.append(state) }
+            (next.start, bytes) = (state.key + [0], bytes + state.bytes)
+        }
+        guard response.more else { return page }
+        guard bytes > 0 else { throw GRPCClient.Failure.invalidResponse }
+        next.limit = bytes < Self.pageBytes ? min(2 * cursor.limit, Self.maxPageKeys) : max(1, cursor.limit / 2)
+        page.next = next
+        return page
     }
 
     func grantedSeconds(ofLease id: Int64) throws -> Int64 { try wait { try await self.readGrantedSeconds(id) } }
@@ -162,13 +196,13 @@ final class EtcdSource: Sendable {
     }
 
     /// Nil if the revision is compacted. Without a limit, it only counts.
-    private func page(from start: Data, at revision: Int64, limit: Int64?) throws -> Etcdserverpb_RangeResponse? {
+    private func read(_ keys: KeyRange, at revision: Int64, limit: Int64?) async throws -> Etcdserverpb_RangeResponse? {
         let request = Etcdserverpb_RangeRequest.with {
-            ($0.key, $0.rangeEnd, $0.revision) = (start, Self.zero, revision)
+            ($0.key, $0.rangeEnd, $0.revision) = (Data(keys.start), Data(keys.rangeEnd), revision)
             ($0.limit, $0.countOnly) = (limit ?? 0, limit == nil)
         }
         do {
-            return try wait { try await self.range(request, seconds: 30) }
+            return try await range(request, seconds: 30)
         } catch GRPCClient.Failure.status(_, "etcdserver: mvcc: required revision has been compacted") { return nil }
     }
 

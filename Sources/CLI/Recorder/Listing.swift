@@ -37,6 +37,7 @@ struct Listing {
             Failpoint.hit("record.listed-key")
         }
         guard isComplete else { throw RecorderError.interrupted("revision \(head.revision) was compacted during its listing") }
+        if !source.excluded.all.isEmpty { try sorter.add(source.excluded.state(at: head.revision, after: nil)) }
         let sorted = ids.sorted()
         for start in stride(from: 0, to: sorted.count, by: Self.concurrentLookups) {
             if isStopping() { throw CancellationError() }

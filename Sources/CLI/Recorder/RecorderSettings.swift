@@ -1,5 +1,6 @@
 import HTTPTransport
 import HistoryStore
+import Recovery
 import TLS
 
 /// The options of `etcliteutl record`.
@@ -10,6 +11,7 @@ package struct RecorderSettings: Sendable {
     package var tls = TLSSettings()
     package var user: (name: String, password: String)?
     package var history = HistorySettings()
+    package var excluded = ExcludedPrefixes()
 
     package init() {}
 }
@@ -18,12 +20,16 @@ package struct RecorderSettings: Sendable {
 enum RecorderError: Error, CustomStringConvertible {
     case interrupted(String)
     case needsFragments
+    /// The comparison in the background has found a difference, or its revision was compacted.
+    case unconfirmed(after: Int64)
     /// The next revision cannot be recorded as etcd has it, so that only a new listing gets past it.
     case unrecordable(String)
 
     var description: String {
         switch self {
         case .interrupted(let text), .unrecordable(let text): text
+        case .unconfirmed(let revision):
+            "it does not have the recorded keys at revision \(revision), so later changes are discarded"
         case .needsFragments: "a response is too large without fragments"
         }
     }

@@ -4,6 +4,7 @@ import HistoryStore
 import MVCC
 import Raft
 import RaftLog
+import Recovery
 import ReplicaCore
 import ReplicaRuntime
 import StateStore
@@ -14,6 +15,7 @@ import Synchronization
 /// The open databases and the archiver of a recording. Confined to one thread. After a `StorageError` it must be closed.
 ///
 /// Unlike a member, it applies an entry before it logs it, so that one whose result differs from etcd's never reaches the disk.
+/// During a comparison, entries are logged without being committed or flushed, so that they can still be discarded.
 final class RecordingStore {
     private final class Corruption: Sendable {
         let error = Mutex<StorageError?>(nil)
@@ -33,6 +35,11 @@ final class RecordingStore {
     /// With less, the history would get no space, whereas etcd can deliver the same changes later.
     private static let minFreeBytes = 64 << 20
 
+    let excluded: ExcludedPrefixes
+    /// The last revision in the log, which may be unconfirmed.
+    private(set) var loggedRevision: Int64
+    /// Unless it succeeds, only `writeLog`, `discardUnconfirmed` and `close` may follow.
+    var comparison: BackgroundComparison?
     private let directory: DataDirectory
     private let log: LogStore
     private let writer: StateWriter
@@ -42,6 +49,7 @@ final class RecordingStore {
     private let corruption = Corruption()
     /// Applied, but not logged yet.
     private var pending: [LogEntry] = []
+    private var pendingRevision: Int64?
     private var committedAt = WallClock.monotonic
     private var checkpoint: (time: Int64, index: Index) = (WallClock.monotonic, 0)
     /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
@@ -61,12 +69,14 @@ final class RecordingStore {
         reader = try StateReader(path: directory.stateDatabase, as: .reader)
         machine = try StateMachine(reader: reader, historyEvents: writer.historyEvents, leases: writer.takeLeases())
         machine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: Self.largeDeletionKeys, bytes: Self.maxBufferedBytes))
+        let confirmed = max(log.committed, machine.applied.index)
         archiver = ArchiveWorker(
-            directory, history, identity: log.identity, logEnd: log.tail.position.index, fileLock: StateFileLock()
+            directory, history, identity: log.identity, logEnd: confirmed, fileLock: StateFileLock()
         ) { if case .history(let text, _) = $0 { report(text) } }
         (machine.isRecording, writer.history) = (true, archiver.writer)
-        try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: log.tail.position.index)
-        nextCompaction = machine.revisions.current
+        try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: confirmed)
+        (nextCompaction, loggedRevision) = (machine.revisions.current, machine.revisions.current)
+        excluded = try ExcludedPrefixes(storedIn: reader)
         archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
         archiver.archive(upTo: machine.applied.index.value)
         archiver.start()
@@ -93,7 +103,15 @@ final class RecordingStore {
             && status.failures == 0
     }
 
-    func keyCount() throws -> Int64 { try machine.keyCount() }
+    /// The number of keys that come from etcd.
+    func keyCount() throws -> Int64 { try machine.keyCount() - (exclusionState() == nil ? 0 : 1) }
+
+    private func exclusionState() throws -> KeyValue? {
+        guard case .range(let result) = try machine.read(.range(RangeRequest(KeyRange(ExcludedPrefixes.key)))).get() else {
+            return nil
+        }
+        return result.keyValues.first
+    }
 
     func keys(withValues: Bool) throws -> StoredKeys {
         try commit()
@@ -102,6 +120,9 @@ final class RecordingStore {
 
     /// After `RecorderError.unrecordable`, only `writeLog` and `close` may follow.
     func record(_ built: RevisionBuilder, leaseSeconds: (Int64) throws -> Int64) throws {
+        var built = built
+        // A revision must change a key.
+        if built.hasExcludedKeys { try built.put(excluded.state(at: built.revision, after: exclusionState())) }
         for put in built.puts where put.lease != 0 && machine.seconds(ofLease: put.lease) == nil {
             try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
         }
@@ -116,6 +137,7 @@ final class RecordingStore {
                 pending.removeLast()
                 throw RecorderError.unrecordable("revision \(built.revision) deletes more than the history has space for")
             }
+            pendingRevision = built.revision
             let isFull = machine.bufferedChanges >= Self.maxBufferedChanges || machine.bufferedBytes >= Self.maxBufferedBytes
             if isFull || machine.isHashStale { try commit() }
             return
@@ -135,7 +157,10 @@ final class RecordingStore {
 
     @discardableResult
     private func apply(_ command: MVCCCommand) throws -> AppliedOutcome {
-        let payload = MVCCCodec.encode(command, time: WallClock.systemTime, client: Self.client, request: 0)
+        try apply(MVCCCodec.encode(command, time: WallClock.systemTime, client: Self.client, request: 0))
+    }
+
+    private func apply(_ payload: EntryPayload) throws -> AppliedOutcome {
         let entry = LogEntry(index: index.next, term: log.hardState.term, payload: payload)
         pending.append(entry)
         try reader.beginRead()
@@ -143,17 +168,30 @@ final class RecordingStore {
     }
 
     func writeLog() throws {
-        guard let last = pending.last else { return }
+        committedAt = WallClock.monotonic
+        let commit = comparison == nil ? pending.last?.index ?? min(index, log.tail.position.index) : log.committed
+        guard !pending.isEmpty || commit > log.committed else { return }
         try Self.requireSpace(at: directory.member)
         guard MarkerFile.recording.exists(in: directory) else { throw StorageError.removed(file: directory.member) }
-        try log.write(HardState(term: last.term, commit: last.index), pending)
+        try log.write(HardState(term: log.hardState.term, commit: commit), pending)
         pending.removeAll(keepingCapacity: true)
+        loggedRevision = pendingRevision ?? loggedRevision
+    }
+
+    /// Removes the entries of a comparison that did not succeed. It must precede `record`.
+    func discardUnconfirmed() throws {
+        let confirmed = max(log.committed, machine.flushed.index)
+        if log.tail.position.index > confirmed { try log.write(nil, truncateFrom: confirmed.next, []) }
     }
 
     var isCommitDue: Bool { WallClock.monotonic - committedAt >= Self.commitNanoseconds }
 
     /// Makes the recorded revisions durable and visible to other processes, and continues the compactions.
+    /// It first waits for the comparison.
     func commit() throws {
+        if comparison != nil { try writeLog() }
+        try comparison?.finish()
+        comparison = nil
         if let error = corruption.error.withLock({ $0 }) { throw error }
         try Self.requireSpace(at: directory.member)
         try writeLog()
@@ -177,6 +215,13 @@ final class RecordingStore {
         nextCompaction = revision
         let unused = try machine.leases.byID.elements.map(\.id).filter { try machine.keys(ofLease: $0).isEmpty }
         if !unused.isEmpty { try apply(.revoke(leases: unused, isExpiry: false)) }
+    }
+
+    /// Appends an empty entry to a listing without later changes, because retention drops a base snapshot that no segment follows.
+    func retainListing() throws {
+        guard archiver.status.window?.start.index ?? index.value == index.value else { return }
+        _ = try apply(EntryPayload(kind: .empty))
+        try commit()
     }
 
     /// Only reads and `close` may follow.

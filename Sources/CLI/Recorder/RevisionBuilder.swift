@@ -1,5 +1,6 @@
 import Codec
 import MVCC
+import Recovery
 
 /// Turns the events of one revision, which may arrive in many fragments, into one operation that has the same effect.
 struct RevisionBuilder {
@@ -8,6 +9,7 @@ struct RevisionBuilder {
     private static let maxBytes = 64 << 20
 
     let revision: Int64
+    var hasExcludedKeys = false
     /// As etcd has them.
     private(set) var puts: [KeyValue] = []
     private(set) var deletions: Int64 = 0
@@ -47,5 +49,14 @@ struct RevisionBuilder {
         guard bytes <= Self.maxBytes, operations.count < MVCCCodec.maxParts else {
             throw RecorderError.unrecordable("revision \(revision) is too large for one log entry")
         }
+    }
+}
+
+extension ExcludedPrefixes {
+    /// The state of `key` after a put.
+    func state(at revision: Int64, after previous: KeyValue?) -> KeyValue {
+        KeyValue(
+            key: Self.key, value: value, created: previous?.created ?? revision, modified: revision,
+            version: (previous?.version ?? 0) + 1, lease: 0)
     }
 }

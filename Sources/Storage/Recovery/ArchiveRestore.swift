@@ -12,6 +12,8 @@ package struct ArchiveRestore {
         package let directory: String
         package let identity: Identity
         package let replay: HistoryReplay.Report
+        /// Warnings for the operator.
+        package let notices: [String]
     }
 
     package let timeline: Timeline
@@ -126,10 +128,11 @@ package struct ArchiveRestore {
                 guard StateMark(replayed.state).position == target else {
                     throw .rejected("\(history.path) changed during the restore; run etcliteutl verify on it, and try again")
                 }
+                let notices = try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
                 let description = "restored from the archive of timeline \(timeline) at index \(target.index)"
                 let options = try member.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
                 _ = try BackupFile.startCluster(in: directory, from: history.path, as: options)
-                return Report(directory: builder.path, identity: options.identity, replay: replayed)
+                return Report(directory: builder.path, identity: options.identity, replay: replayed, notices: notices)
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
     }
 }

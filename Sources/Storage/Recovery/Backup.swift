@@ -13,7 +13,10 @@ package enum Backup {
         try requireNotDiverged(ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
         let manifest = try mappingStorageErrors { () throws(StorageError) in
-            try BackupFile.make(of: reader, to: file, progress: progress)
+            guard reader.unconfirmedTail == nil else {
+                return try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
+            }
+            return try BackupFile.make(of: reader, to: file, progress: progress)
         }
         if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { onOmittedTail(tail) }
         return manifest
@@ -46,11 +49,28 @@ package enum Backup {
     }
 }
 
+extension DirectoryReader {
+    /// The entries that a recorder has logged since a reconnect, while its comparison is unfinished. `tree.db` has all others.
+    var unconfirmedTail: UncommittedTail? {
+        guard MarkerFile.recording.exists(in: directory) else { return nil }
+        return UncommittedTail(
+            committed: max(log.hardState.commit, log.compactionPoint.position.index), last: tail.position.index)
+    }
+
+    /// For a copy that would apply those entries.
+    func requireConfirmed() throws(StorageError) {
+        guard unconfirmedTail != nil else { return }
+        throw .rejected(
+            "\(directory.path) ends with unconfirmed changes; run the recorder until it is ready, or use etcliteutl backup")
+    }
+}
+
 extension UncommittedTail {
     /// The note that a command prints when its result omits these entries.
     package var omissionNotice: String {
         "\(self): omitted, but acknowledged writes may be among them. To include those, run this command again while the member "
-            + "is running with a quorum or, if the cluster is lost, after starting it with --force-new-cluster"
+            + "is running with a quorum or, if the cluster is lost, after starting it with --force-new-cluster. For a recording, run "
+            + "it once the recorder is ready"
     }
 }
 

@@ -41,7 +41,9 @@ package enum EtcdExport {
                 try write(revisions, to: staged, progress)
                 let summary = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotSummary(staged) }
                 try FileOperations.renameWithoutReplacing(staged, to: path)
-                return (revisions.latestRevision, summary, Self.notices(revisions))
+                return (
+                    revisions.latestRevision, summary, try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
+                )
             }
             return Report(backup: manifest, revision: revision, summary: summary, omittedTail: omittedTail, notices: notices)
         }

@@ -48,6 +48,7 @@ package struct Replay: Sendable {
         let directory = try ReadOnlyOpen.directory(path)
         return try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) -> Report in
+                if MarkerFile.recording.exists(in: directory) { try (try? DirectoryReader(directory))?.requireConfirmed() }
                 guard let to else { return try rebuild(directory, in: target, named: new, progress) }
                 return try fork(ReplaySource(directory, progress: progress), at: to, in: target, named: new)
             }, beforeRename: { Failpoint.hit("replay.before-rename") })

@@ -97,7 +97,7 @@ package struct Restore: Sendable {
         member.name = name ?? outcome.name
         member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
         var report = try member.restore(backup, with: builder)
-        report.notices = outcome.notices + alarms.map { $0 + "; check the restored keys" }
+        report.notices += outcome.notices + alarms.map { $0 + "; check the restored keys" }
         if outcome.memberCount > 1, !otherMembers.isEmpty {
             report.notices.append("restore the other members from a copy of this same directory, not from their own")
         }
@@ -108,13 +108,15 @@ package struct Restore: Sendable {
         try ReadOnlyOpen.validateBackupFile(file)
         let source = try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
         let options = try mappingStorageErrors { () throws(StorageError) in try self.options(for: Origin(source)) }
+        let notices = try mappingStorageErrors { () throws(StorageError) in try ExcludedPrefixes.notices(forFile: file) }
         try builder.build(
             { (directory: DataDirectory) throws(StorageError) in
                 let manifest = try BackupFile.restore(file, into: directory, as: options)
                 guard manifest == source else { throw .rejected("\(file) changed during the restore") }
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
         return Report(
-            directory: builder.path, backup: source, identity: options.identity, keysIndex: source.keysIndex + indexBump)
+            directory: builder.path, backup: source, identity: options.identity, keysIndex: source.keysIndex + indexBump,
+            notices: notices)
     }
 
     /// The state from which a new cluster starts.

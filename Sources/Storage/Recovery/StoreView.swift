@@ -34,6 +34,10 @@ package final class StoreView {
     package let kind: Kind
     /// Whether a server had the directory open.
     package let isRunning: Bool
+    /// The prefixes of the v3 keys that the recorder left out (docs/recorder.md). Of an archive, this reads a base snapshot.
+    package private(set) lazy var excludedPrefixes: [[UInt8]] = ExcludedPrefixes(value: exclusionState()?.value ?? []).all
+    private let timeline: String?
+    private let unconfirmedTail: UncommittedTail?
     private let store: RecordedStore
     private let isDiverged: Bool
 
@@ -43,7 +47,7 @@ package final class StoreView {
     package init(_ path: String, timeline: String? = nil, scope: Scope = .everything, progress: ProgressReport? = nil)
         throws(RecoveryError)
     {
-        self.path = path
+        (self.path, self.timeline) = (path, timeline)
         let directory = DataDirectory(path: path)
         let archive = FileOperations.exists(directory.member) ? nil : Archive(path)
         kind = archive != nil ? .archive : FileOperations.isDirectory(path) ? .directory : .backup
@@ -53,16 +57,20 @@ package final class StoreView {
         guard kind != .backup else {
             _ = try Backup.inspect(of: path)
             store = try mappingStorageErrors { () throws(StorageError) in try RecordedStore(backup: path) }
+            unconfirmedTail = nil
             return
         }
         let files = try archive?.open(timeline: timeline)
         if files == nil, HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
+        var unconfirmed: UncommittedTail?
         store = try mappingStorageErrors { () throws(StorageError) in
             if let files { return try RecordedStore(archive: files.open(for: scope, progress: progress)) }
             try directory.requireSupportedFormat()
             let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
+            if case .success(let reader) = reader { unconfirmed = reader.unconfirmedTail }
             return try RecordedStore(directory, reader: reader, progress: progress)
         }
+        unconfirmedTail = unconfirmed
     }
 
     /// The entries with their outcomes, including committed ones that only the log has yet.
@@ -76,6 +84,11 @@ package final class StoreView {
         var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }
         if let staleness = store.staleness {
             notices.append("changes after index \(store.lastIndex) may be missing: \(staleness)")
+        }
+        if let first = unconfirmedTail?.first {
+            notices.append(
+                "the changes from index \(first) on are unconfirmed: the recorder has not finished checking that etcd was not "
+                    + "restored before them. If it was, name an earlier moment")
         }
         if isDiverged { notices.append("the state in \(path) differs from the majority's; prefer another member") }
         return notices + [uncommittedTail?.omissionNotice].compactMap { $0 }
@@ -124,18 +137,16 @@ package final class StoreView {
         }
     }
 
-    /// Counts the selected changes in at most `intervals` equal ranges of indexes.
-    package func activity(of keys: KeySelection, after start: UInt64, upTo end: UInt64, intervals: Int) throws(HistoryError)
-        -> [Activity]
-    {
-        guard start < end else { return [] }
-        let width = (end - start - 1) / UInt64(max(1, intervals)) + 1
-        var result = (0...(end - start - 1) / width).map { start + $0 * width }.map {
-            Activity(start: $0, end: $0 + min(width, end - $0))
-        }
+    /// Counts the selected changes between each two neighbours of `bounds`, which are indexes in ascending order and may repeat.
+    package func activity(of keys: KeySelection, between bounds: [UInt64]) throws(HistoryError) -> [Activity] {
+        guard let start = bounds.first, let end = bounds.last else { return [] }
+        var result = zip(bounds, bounds.dropFirst()).map { Activity(start: $0, end: $1) }
+        var offset = 0
         func add(_ index: UInt64, _ isRemoval: Bool) {
             guard index > start, index <= end else { return }
-            let offset = Int((index - start - 1) / width)
+            // The changes of one segment are close together.
+            while index <= bounds[offset] { offset -= 1 }
+            while index > bounds[offset + 1] { offset += 1 }
             if isRemoval { result[offset].removed += 1 } else { result[offset].written += 1 }
         }
         try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
@@ -175,6 +186,23 @@ package final class StoreView {
             return .stop
         }
         return found
+    }
+
+    /// An archive without a readable base snapshot still has the key among its changes, if an excluded key has changed.
+    private func exclusionState() -> KeyState? {
+        let key = ExcludedPrefixes.key
+        do { return try state(of: key, in: .v3, at: lastIndex) } catch {
+            do {
+                let view = try StoreView(path, timeline: timeline, scope: .keys(at: .index(lastIndex)))
+                return try view.state(of: key, in: .v3, at: lastIndex)
+            } catch {
+                let keys = KeySelection(.v3, KeyRange(key))
+                return changes.windows.compactMap {
+                    try? changes.differences(of: keys, after: $0.start.index, upTo: $0.end.index, limit: PageLimit()).differences
+                        .first
+                }.last?.after
+            }
+        }
     }
 
     /// Whether any selected key exists at `index`.

@@ -5,12 +5,12 @@ import Testing
 struct BrowserObjectTests {
     private let testDir: TestDirectory
     private let server: Server
-    private let client: V3JSONClient
+    /// A new connection each time, because a test restarts the server.
+    private var client: V3JSONClient { V3JSONClient(port: server.port) }
 
     init() throws {
         testDir = try TestDirectory()
         server = try Server(testDir("data"))
-        client = V3JSONClient(port: server.port)
         for name in ["shop", "shop-2"] { try put("namespaces/" + name, "Namespace") }
     }
 
@@ -94,6 +94,59 @@ struct BrowserObjectTests {
         try put("namespaces/shop", "Namespace", metadata: ["deletionTimestamp": "2026-01-01T00:00:00Z"])
         for selection in [pod, "prefix=/k/*/shop/"] {
             #expect(try command(view, selection) == "etclitectl kube undelete namespace shop --etcd-prefix /k")
+        }
+        try server.stop()
+        #expect(try command(view, pod).contains(#/namespace shop --until \d+ --source/#))
+    }
+
+    @Test func accidentHasTheCommandOfKubeDeletedWhichUndoesIt() throws {
+        for path in ["roles/shop/a", "roles/shop/b", "events/shop/e"] { try put(path, "Role") }
+        let view = try open()
+        #expect(try view.list("accidents?", "title") == [])
+        try put("namespaces/shop", "Namespace", metadata: ["deletionTimestamp": "2026-01-01T00:00:00Z"])
+        try delete("roles/shop/a")
+        #expect(try view.list("accidents?", "title") == ["namespaces shop"])
+        for path in ["roles/shop/b", "events/shop/e", "namespaces/shop"] { try delete(path) }
+        func accident() throws -> [String: Any] { try #require((view.query("accidents")["items"] as? [[String: Any]])?.first) }
+        let (id, offered) = (try #require(accident()["id"] as? Int), try #require(accident()["command"] as? String))
+        #expect(try view.list("accidents?", "counts").map { $0.contains("2 roles") } == [true])
+        #expect(
+            try view.list("accident?api=kubernetes&id=\(id)", "label") == ["namespaces shop", "roles shop/a", "roles shop/b"])
+        let (words, endpoint) = (offered.components(separatedBy: " "), ["--endpoints", "127.0.0.1:\(server.port)"])
+        let listed = try Run(Program.client, ["kube", "deleted", "--etcd-prefix", "/k"] + endpoint).text
+        #expect(listed.contains(words.dropFirst(3).prefix(4).joined(separator: " ")), "\(offered) is not in \(listed)")
+        let run = try Run(Program.client, Array(words.dropFirst()) + endpoint + ["--yes", "--wait", "0s"])
+        #expect(try accident()["isUndone"] as? Bool == true, "\(run.text)")
+    }
+
+    @Test func accidentsComeFromBothSidesOfAGapAndNameTheLimitsOfTheSearch() throws {
+        _ = try client.put("etclite-excluded-prefixes", "/k/secrets/")
+        for name in ["early", "lost", "late"] {
+            if name != "early" { try server.restart() }
+            try put("roles/shop/" + name, "Role")
+            try delete("roles/shop/" + name)
+            try server.stop()
+        }
+        let (view, history) = (try open(), testDir("data/member/history"))
+        #expect(try !view.request("api/accidents").text.contains("in the gap"))
+        let segments = Files.names(history).filter { $0.hasPrefix("log-") }.sorted()
+        try #require(segments.count == 3, "\(segments)")
+        try FileManager.default.removeItem(atPath: history + "/" + segments[1])
+        let names = try view.list("accidents?", "title").flatMap { $0.components(separatedBy: ", ") }
+        #expect(names.sorted() == ["roles shop/early", "roles shop/late"])
+        let answer = try view.request("api/accidents").text
+        for text in ["in the gap from index", "Searched from index 0", "begin with /k/secrets/", " --source "] {
+            #expect(answer.contains(text), "\(text) is not in \(answer)")
+        }
+    }
+
+    @Test(.enabled(if: Program.isInstalled("chromium"), "needs chromium"))
+    func chromiumOpensOnAccidentsAndEscapesTheirNames() throws {
+        try put("roles/shop/<img src=x>\u{202e}", "Role")
+        try delete("roles/shop/<img src=x>\u{202e}")
+        let page = try open().document("")
+        for text in [#"role="alert" hidden"#, #">roles shop/&lt;img src=x&gt;\u{202e}<"#, ">etclitectl kube undelete --since "] {
+            #expect(page.contains(text), "\(text) is not in \(page)")
         }
     }
 

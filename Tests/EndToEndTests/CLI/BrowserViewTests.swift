@@ -64,6 +64,24 @@ struct BrowserViewTests {
         #expect(!files.isEmpty && !files.contains { $0.contains("/member/") }, "\(files)")
     }
 
+    /// Compares the bars with the recorded times, whatever those are.
+    @Test func barsFollowTheTimesAndCoverEveryIndex() throws {
+        let view = try BrowserView(testDir("data"), in: testDir)
+        let timeline = try view.query("timeline")
+        let (buckets, ticks) = (
+            try #require(timeline["buckets"] as? [[String: Int]]), try #require(timeline["ticks"] as? [String])
+        )
+        let (starts, ends) = (buckets.compactMap { $0["start"] }, buckets.compactMap { $0["end"] })
+        let last = try #require(timeline["end"] as? Int)
+        try #require(buckets.count == 160 && ticks.count == 5)
+        #expect(starts + [last] == [0] + ends)
+        func time(_ index: Int) throws -> String { try view.query("moment?at=\(index)")["time"] as? String ?? "" }
+        for tick in 1...3 {
+            let (before, after) = (try time(starts[tick * 40]), try time(starts[tick * 40] + 1))
+            #expect(before <= ticks[tick] && ticks[tick] < after)
+        }
+    }
+
     @Test func pagesListEachKeyAndChangeOnce() throws {
         let names = (100..<340).map(String.init)
         for part in [names[..<120], names[120...]] {

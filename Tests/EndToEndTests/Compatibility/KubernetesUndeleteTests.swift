@@ -145,7 +145,7 @@ private final class UndeleteRehearsal {
     }
 
     private func undeleteEverything() throws {
-        let listed = try kube("deleted --since 1h")
+        let listed = try ["pg", "other", "apps", "held"].map { try kube("deleted --since 1h -n \($0)") }.joined()
         let lines = [
             "deleted  crd databases.example.com  with 430 configmaps, 150 databases.example.com",
             "deleted  rolebindings reader -n other",
@@ -161,7 +161,7 @@ private final class UndeleteRehearsal {
         runbook.variables.merge(environment) { $1 }
         try runbook.run(
             source == nil ? "Kubernetes objects" : "Kubernetes on etcd",
-            ["OBJECT": "namespace shop --wait 1s", "SOURCE": source ?? ""])
+            ["SELECTION": "namespace shop --wait 10s", "SOURCE": source ?? ""])
         #expect(try kube("undelete namespace vault --yes --wait 1s").contains("login -n vault  WARNING: encrypted at rest"))
 
         // The first run is killed after it has rescued the namespace, and before it has written the contents.
@@ -192,7 +192,8 @@ private final class UndeleteRehearsal {
             })
     }
 
-    /// The objects by kind and name, each with all but the fields that its controller rewrites.
+    /// The objects by kind and name, each with all but the fields that its controller rewrites. Those that controllers make
+    /// again are only counted.
     private func objects() throws -> [String: String] {
         let text = try kubectl("get -A -o json " + Self.resources).split(separator: "\n").filter { !$0.hasPrefix("Warning:") }
             .joined()
@@ -200,8 +201,12 @@ private final class UndeleteRehearsal {
         var objects: [String: String] = [:]
         for var item in try #require(list?["items"] as? [[String: Any]]) {
             var metadata = try #require(item["metadata"] as? [String: Any])
+            let (kind, name) = (item["kind"] as? String ?? "", metadata["name"] as? String ?? "")
+            if ["Pod", "Endpoints"].contains(kind) || ["kube-root-ca.crt", "default"].contains(name) {
+                objects["\(kind) \(metadata["namespace"] ?? "")/\(metadata["generateName"] ?? name)", default: ""] += "one "
+                continue
+            }
             metadata["resourceVersion"] = nil
-            if item["kind"] as? String == "Endpoints" { metadata["annotations"] = nil }
             (item["metadata"], item["status"]) = (metadata, nil)
             objects["\(item["kind"] ?? "") \(metadata["namespace"] ?? "")/\(metadata["name"] ?? "")"] = String(
                 decoding: try JSONSerialization.data(withJSONObject: item, options: .sortedKeys), as: UTF8.self)

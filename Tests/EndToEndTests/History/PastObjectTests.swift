@@ -35,7 +35,8 @@ struct PastObjectTests {
             if !source.isEmpty, source[1] == files("archive") { try store.server.stop() }
             #expect(try kube(store, "get deployment web -n shop --at @2 -o yaml", source).text.hasSuffix(manifest(2)))
             #expect(try kube(store, "get ns shop --at @3 -o json --full", source).text.contains(#""uid": "uid-shop""#))
-            let gone = try kube(store, "get deployment web -n shop", source)
+            #expect(try kube(store, "get deployment web -n shop", source).text.hasSuffix(manifest(5)))
+            let gone = try kube(store, "get deployment web -n shop --at @4", source)
             #expect(gone.termination == .exit(1) && gone.text.contains("kube history"), "\(gone.text)")
             let history = try kube(store, "history deploy/web -n shop", source).text
             #expect(history.contains("~ spec.replicas: 2 -> 5") && history.contains("--at \(last)"), "\(history)")

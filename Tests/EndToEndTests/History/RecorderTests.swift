@@ -5,25 +5,25 @@ import Testing
 @Suite("Recording a running etcd", .blocking, .enabled(if: Program.isInstalled("etcd"), "needs etcd"))
 final class RecorderTests {
     private static let quickElection = ["--heartbeat-interval", "10", "--election-timeout", "100"]
-    private let testDir: TestDirectory
-    private let etcd: ManualMember
-    private let metricsPort: UInt16
-    private var directory: String
-    private var recorder: Child?
-    private var log: String { recorder?.text ?? "" }
+    let testDir: TestDirectory
+    let etcd: ManualMember
+    let metricsPort: UInt16
+    var directory: String
+    var recorder: Child?
+    var log: String { recorder?.text ?? "" }
 
     init() throws {
         testDir = try TestDirectory()
         (etcd, metricsPort, directory) = (try ManualMember("etcd", in: testDir), try Ports.free(), testDir("recording"))
     }
 
-    private func startEtcd(_ flags: [String] = []) throws {
+    func startEtcd(_ flags: [String] = []) throws {
         try etcd.spawn(
             bootstrapFlags: ["--initial-cluster", "etcd=\(etcd.peerURL)"] + Self.quickElection + flags, program: "etcd")
         try #require(eventually { (try? revision()) != nil }, "\(etcd.log)")
     }
 
-    private func record(_ flags: [String] = [], endpoints: String? = nil, environment: [String: String] = [:]) throws {
+    func record(_ flags: [String] = [], endpoints: String? = nil, environment: [String: String] = [:]) throws {
         recorder?.kill()
         let common = ["--data-dir", directory, "--listen-metrics-urls", "http://127.0.0.1:\(metricsPort)"]
         recorder = try Child(
@@ -32,48 +32,51 @@ final class RecorderTests {
             output: testDir("recorder.log"))
     }
 
-    private func metric(_ name: String) -> Int64? {
+    func metric(_ name: String) -> Int64? {
         (try? MetricsPage(port: metricsPort))?.values["etclite_recorder_" + name].map { Int64($0) }
     }
 
-    private func awaitLog(_ text: String) throws { try #require(eventually { log.contains(text) }, "no '\(text)' in: \(log)") }
+    func passes(_ probe: String) -> Bool { (try? HTTPClient(port: metricsPort).request("GET", probe).status) == 200 }
 
-    private func catchUp(to wanted: Int64? = nil) throws {
+    func awaitLog(_ text: String) throws { try #require(eventually { log.contains(text) }, "no '\(text)' in: \(log)") }
+
+    func catchUp(to wanted: Int64? = nil) throws {
         let revision = try wanted ?? revision()
-        try #require(eventually { log.contains(" after revision ") && metric("revision") == revision }, "\(revision): \(log)")
+        try #require(
+            eventually { log.contains(" after revision ") && metric("confirmed_revision") == revision }, "\(revision): \(log)")
     }
 
     @discardableResult
-    private func call(_ name: String, _ body: [String: Any]) throws -> [String: Any] {
+    func call(_ name: String, _ body: [String: Any]) throws -> [String: Any] {
         guard let response = try V3JSONClient(port: etcd.port).call(name, body) else { throw Failure("\(name) failed") }
         return response
     }
 
-    private func revision() throws -> Int64 { try V3JSONClient.revision(call("kv/range", ["key": "AA=="])) ?? 0 }
-    private func write(_ operations: [String: Any]...) throws { try call("kv/txn", ["success": operations]) }
-    private func compact() throws { try call("kv/compaction", ["revision": revision(), "physical": true]) }
+    func revision() throws -> Int64 { try V3JSONClient.revision(call("kv/range", ["key": "AA=="])) ?? 0 }
+    func write(_ operations: [String: Any]...) throws { try call("kv/txn", ["success": operations]) }
+    func compact() throws { try call("kv/compaction", ["revision": revision(), "physical": true]) }
 
-    private func put(_ key: String, _ value: String = "v", lease: Int = 0) -> [String: Any] {
+    func put(_ key: String, _ value: String = "v", lease: Int = 0) -> [String: Any] {
         ["request_put": ["key": V3JSONClient.base64(key), "value": V3JSONClient.base64(value), "lease": "\(lease)"]]
     }
 
-    private func delete(_ key: String, upTo end: String = "") -> [String: Any] {
+    func delete(_ key: String, upTo end: String = "") -> [String: Any] {
         ["request_delete_range": ["key": V3JSONClient.base64(key), "range_end": V3JSONClient.base64(end)]]
     }
 
     @discardableResult
-    private func tool(_ words: String...) throws -> String {
+    func tool(_ words: String...) throws -> String {
         let run = try Run(Program.offlineTool, words)
         try #require(run.succeeded, "\(words): \(run.text)")
         return run.text
     }
 
-    private func sql(_ query: String) throws -> String {
+    func sql(_ query: String) throws -> String {
         try Run("sqlite3", ["-readonly", directory + "/member/tree.db", query]).text
     }
 
     /// Each key with its value, its counters and its lease.
-    private func etcdKeys(at revision: Int64 = 0) throws -> [String] {
+    func etcdKeys(at revision: Int64 = 0) throws -> [String] {
         let response = try call("kv/range", ["key": "AA==", "range_end": "AA==", "revision": revision])
         return (response["kvs"] as? [[String: String]] ?? []).map {
             let state = V3JSONClient.KeyState($0)
@@ -81,7 +84,7 @@ final class RecorderTests {
         }
     }
 
-    private func recordedKeys(at revision: Int64? = nil, in source: String? = nil) throws -> [String] {
+    func recordedKeys(at revision: Int64? = nil, in source: String? = nil) throws -> [String] {
         struct Key: Decodable {
             let key, value: String
             let createRevision, modRevision, version: Int64
@@ -97,7 +100,7 @@ final class RecorderTests {
         }
     }
 
-    private func churn(_ round: Int) throws {
+    func churn(_ round: Int) throws {
         try call("lease/grant", ["ID": round, "TTL": 900])
         for step in 0..<10 {
             let number = round * 10 + step
@@ -187,6 +190,7 @@ final class RecorderTests {
         try compact()
         try record()
         try awaitLog("after revision 3")
+        try #require(eventually { passes("/readyz") })
         recorder?.kill()
         #expect(!log.contains("gap"))
         try write(delete("goes"), put("changes", "3"))

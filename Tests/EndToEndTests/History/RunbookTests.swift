@@ -57,31 +57,32 @@ struct RunbookTests {
 
     @Test func deletedByMistake() throws {
         let member = try start(["a"], settings: archiving).members[0]
-        let runbook = try open("deleted-by-mistake", askingMember: member)
+        let runbook = try open("keys-changed-by-mistake", askingMember: member)
         let object = #"{"apiVersion":"v1","kind":"Object","metadata":{}}"#
         let objects = ["/registry/configmaps/shop/prices": object, "/registry/namespaces/shop": object]
         for key in objects.keys { try put(key, object, on: member) }
         try ctl(member, "del", "/", "--prefix")
         try ctl(member, "compaction", "\(try put("/app/later", "new", on: member))")
 
-        let history = try runbook.run("Other keys: find", ["PREFIX": "/app/"])
+        let history = try runbook.run("Find", ["PREFIX": "/app/"])
         let deletion = try #require(history.split(separator: "\n").first { $0.contains("delete") }, "\(history)")
         let index = String(try #require(deletion.firstMatch(of: /index (\d+)/)).1)
-        try runbook.run("Other keys: undo", ["FIRST": index, "LAST": index])
+        try runbook.run("Undo", ["FIRST": index, "LAST": index])
         #expect(try values(on: member) == keys.merging(["/app/later": "new"]) { $1 })
 
-        try runbook.run("Kubernetes objects", ["OBJECT": "namespace shop --wait 0s"])
+        let undelete = try open("deleted-by-mistake", askingMember: member)
+        try undelete.run("Kubernetes objects", ["SELECTION": "--since 1h --wait 0s"])
         #expect(try values(on: member, "/registry/") == objects)
         try ctl(member, "del", "/registry/", "--prefix")
         let before = try put("/app/later", "new", on: member)
         try awaitArchived(before)
-        try runbook.run("Kubernetes on etcd", ["SOURCE": try #require(runbook.variables["ARCHIVE"])])
+        try undelete.run("Kubernetes on etcd", ["SOURCE": try #require(runbook.variables["ARCHIVE"])])
         #expect(try values(on: member, "/registry/") == objects)
 
         try awaitArchived(try put("/app/a", "wrong", on: member))
         try runbook.run("Older", ["KEY": "/app/a", "WHEN": "@\(before)"])
         #expect(try values(on: member)["/app/a"] == "one")
-        #expect(runbook.unvisited == [])
+        #expect(runbook.unvisited + undelete.unvisited == [])
     }
 
     @Test func badDiskInACluster() throws {

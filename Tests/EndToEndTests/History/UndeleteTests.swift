@@ -104,7 +104,7 @@ struct UndeleteTests {
         _ = try deleteNamespace(in: store, adding: [system: object("production")])
         try store.delete(namespace)
         let source = ["--source", store.testDir("data"), "--yes"]
-        try kube(undelete + source + ["--dry-run"], other)
+        #expect(try kube(undelete + source, other, status: 1).contains("only one of them has the namespace kube-system"))
         try other.put([system: object("production")])
         try kube(undelete + source + ["--dry-run"], other)
         try other.put([system: object("staging")])
@@ -112,6 +112,67 @@ struct UndeleteTests {
         #expect(try other.revert(["/k8s/", "--to", "@2", "--etcd-prefix", "/k8s"] + source).text.contains("add --other-cluster"))
         #expect(try other.values().count == 1)
         try kube(undelete + source + ["--other-cluster"], other)
+    }
+
+    @Test func listedCommandUndoesTheSelectedBurst() throws {
+        let store = try RevertFixture()
+        let labels = #","labels":{"app":"web"}"#
+        let keys = [
+            namespace: object("shop"), "/k8s/secrets/shop/a": object("a", labels), "/k8s/clusterroles/b": object("b", labels),
+        ]
+        try store.put(keys.merging(["/k8s/secrets/shop/other": object("other")]) { $1 })
+        for key in ["secrets/shop/a", "secrets/shop/other", "clusterroles/b"] { try store.delete("/k8s/" + key) }
+        let listed = try kube(["deleted", "--since", "1h", "-l", "app=web"], store)
+        #expect(listed.contains("Searched the cluster's history from"), "\(listed)")
+        for match in listed.matches(of: /To undo it: etclitectl kube (.*)/) {
+            let words = match.1.split(separator: " ").map { String($0.filter { $0 != "'" }) }
+            let output = try kube(words + ["--yes", "--wait", "0s"], store)
+            #expect(
+                output.hasPrefix("Preview: ") && output.contains("kubectl delete") && output.contains("secrets other"),
+                "\(output)")
+        }
+        #expect(try store.values() == keys)
+        #expect(try kube(["deleted"], RevertFixture(), status: 1).contains("no Kubernetes namespace"))
+    }
+
+    @Test func accidentIsFollowedToItsEnd() throws {
+        let store = try RevertFixture()
+        let keys = try deleteNamespace(in: store, adding: ["/k8s/configmaps/shop/late": object("late")])
+        let child = try store.revert(
+            ["undelete", "--since", "1h", "--wait", "0s", "--etcd-prefix", "/k8s"], command: "kube", answering: "y; echo y"
+        ) {
+            for key in ["/k8s/configmaps/shop/late", namespace] { try store.delete(key) }
+        }
+        #expect(child.wait(seconds: 120) == .exit(0) && child.text.contains("The accident went on"), "\(child.text)")
+        #expect(try store.values() == keys)
+    }
+
+    @Test func failsWhileAWorkloadLacksItsPods() throws {
+        let (store, set) = (try RevertFixture(), "/k8s/statefulsets/shop/db")
+        try store.put([namespace: object("shop"), set: object("db", #"},"status":{"replicas":1"#)])
+        try store.delete(set)
+        let words = ["undelete", "--since", "1h", "--yes", "--wait", "0s"]
+        #expect(try kube(words, store, status: 1).contains("statefulsets db -n shop has 0 of 1 Pods"))
+        try store.put(["/k8s/pods/shop/db-0": object("pod", #","ownerReferences":[{"kind":"StatefulSet","name":"db"}]"#)])
+        try kube(words, store)
+    }
+
+    @Test func successorThatTheSourceMissedKeepsTheOlderObjectDeleted() throws {
+        let (stale, store, secret) = (try RevertFixture(), try RevertFixture(), "/k8s/secrets/shop/db")
+        for each in [stale, store] {
+            try each.put([namespace: object("shop"), secret: object("revoked")])
+            try each.delete(secret)
+        }
+        try store.put([secret: object("current")])
+        try store.delete(secret)
+        for selection in [
+            ["secret", "db", "-n", "shop"], ["--since", "1h"],
+            ["--since", "1h", "--until", "@\(try V3JSONClient(port: stale.server.port).range("/none").revision)"],
+        ] {
+            let output = try kube(["undelete"] + selection + ["--source", stale.testDir("data"), "--yes"], store, status: 1)
+            #expect(output.contains("may be a later one"), "\(output)")
+        }
+        #expect(try store.values()[secret] == nil)
     }
 
     @Test func failsIfTheSourceEndsDuringTheDeletion() throws {
@@ -133,7 +194,8 @@ struct UndeleteTests {
         for key in [secret, claim] { try store.delete(key) }
         let flags = ["-n", "shop", "--yes", "--wait", "0s"]
         let output = try kube(["undelete", "dbs.example.com", "db"] + flags, store, status: 1)
-        #expect(output.contains("not be all:\nsecrets sealed") && output.contains("new -n shop was created and"), "\(output)")
+        #expect(
+            output.contains("not be all:\nsecrets sealed") && output.contains("deleted  persistentvolumeclaims new"), "\(output)")
         try kube(["undelete", "secret", "sealed"] + flags, store)
         try store.put([secret: "k8s:enc:aescbc:v1:key:updated"])
         try kube(["undelete", "secret", "sealed"] + flags, store)

@@ -111,10 +111,17 @@ struct MonitoringTests {
         }
         #expect(complaints == [])
 
+        let recorderAddress = "127.0.0.1:\(try Ports.free())"
+        let flags = ["--data-dir", testDir("recording"), "--listen-metrics-urls", "http://" + recorderAddress]
+        let recorder = try Child(
+            Program.offlineTool, ["record", "--endpoints", "127.0.0.1:\(cluster.ports[0])"] + flags,
+            output: testDir("recorder.log"))
+        defer { recorder.kill() }
         let configuration = """
             global: {scrape_interval: 2s, evaluation_interval: 2s}
             rule_files: ['\(Self.files)/alerts.yml']
             scrape_configs:
+              - {job_name: recorder, static_configs: [{targets: ['\(recorderAddress)']}]}
               - {job_name: etcd, static_configs: [{targets: \(cluster.ports.map { "127.0.0.1:\($0)" })}]}
             """
         try Files.write(Array(configuration.utf8), to: testDir("prometheus.yml"))
@@ -129,7 +136,7 @@ struct MonitoringTests {
             let response = try? HTTPClient(port: port).request("POST", "/api/v1/query", ["query": query])
             return response?.text.contains(#""value":["#) == true
         }
-        var waiting = try Self.dashboardQueries() + Self.ruleSeries() + ["count(up == 1) == 3"]
+        var waiting = try Self.dashboardQueries() + Self.ruleSeries() + ["count(up == 1) == 4"]
         #expect(waiting.count > 40)
         _ = eventually(within: 90) {
             waiting = Array(waiting.drop(while: hasData))

@@ -12,6 +12,8 @@ final class ControlPlane {
         access(binDirectory + "kube-apiserver", X_OK) == 0 && access(binDirectory + "kubectl", X_OK) == 0
     }
 
+    static var hasHelm: Bool { access(binDirectory + "helm", X_OK) == 0 }
+
     private let directory: String
     private let configuration: String
     private let arguments: [String]

@@ -11,6 +11,8 @@ final class FaultNetwork: Sendable {
         case cut
         /// Connections stay open but deliver nothing until the fault is removed, as with packet loss.
         case stall
+        /// A connection stalls once it is about to deliver this text.
+        case stallAt(String)
         /// Bytes are delivered late.
         case delay(milliseconds: UInt32)
         /// New connections of the peer protocol get the response of an HTTP proxy.
@@ -212,7 +214,11 @@ private final class ProxiedConnection: Sendable {
     /// Returns false if the connection is closed.
     private func forward(_ bytes: [UInt8], to target: SharedSocket, _ fault: () -> FaultNetwork.Fault?) -> Bool {
         if case .delay(let milliseconds) = fault() { usleep(milliseconds * 1000) }
-        while fault() == .stall {
+        func isStalled() -> Bool {
+            guard case .stallAt(let text) = fault() else { return fault() == .stall }
+            return Data(bytes).range(of: Data(text.utf8)) != nil
+        }
+        while isStalled() {
             if isClosed { return false }
             usleep(5000)
         }

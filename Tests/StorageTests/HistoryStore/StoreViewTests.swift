@@ -48,9 +48,11 @@ struct StoreViewTests {
         for space in KeySpace.allCases {
             let (found, expected) = (view.changes, model.changes(of: .all(space), after: 0, upTo: model.last))
             #expect(try found.changes(of: .all(space), after: 0, upTo: model.last).canonical == expected)
-            let activity = try view.activity(of: .all(space), after: 0, upTo: model.last, intervals: 7)
-            let total = activity.map { $0.written + $0.removed }.reduce(0, +)
-            #expect(activity.count == 7 && total == expected.count)
+            let middle = model.last / 2
+            let activity = try view.activity(of: .all(space), between: [0, middle, middle, model.last])
+            let early = expected.count { $0.index <= middle }
+            let totals = activity.map { $0.written + $0.removed }
+            #expect(totals == [early, 0, expected.count - early])
         }
         #expect(throws: HistoryError.notYet(model[model.last].position)) { try view.keys(.all(.v3), at: model.last + 1) }
         #expect(try files() == before)

@@ -81,6 +81,12 @@ struct BackupCommand: AsyncParsableCommand {
 
     /// Makes the backup, and returns the entries of a directory's log that it omits.
     private func make(_ file: String) async throws -> (CopyManifest, UncommittedTail?) {
+        let result = try await copy(to: file)
+        for notice in try ExcludedPrefixes.notices(forFile: file) { Output.standardError("note: \(notice)") }
+        return result
+    }
+
+    private func copy(to file: String) async throws -> (CopyManifest, UncommittedTail?) {
         if let endpoint {
             let download = BackupDownload(endpoint: endpoint, tls: tls, credentials: credentials)
             return (try await download.run(to: file, progress: common.progressReporter()), nil)

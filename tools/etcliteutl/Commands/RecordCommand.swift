@@ -49,6 +49,10 @@ struct RecordCommand: ParsableCommand {
     @Option(help: "The password of the user.")
     var password: String?
 
+    @Option(
+        help: ArgumentHelp("Leave out the keys with this prefix, such as /registry/secrets/. Repeatable.", valueName: "prefix"))
+    var excludePrefix: [String] = []
+
     @Option(help: ArgumentHelp("How long each change is kept, deleted secrets included.", valueName: "duration"))
     var historyRetention = "24h"
 
@@ -58,7 +62,7 @@ struct RecordCommand: ParsableCommand {
     @Option(help: ArgumentHelp("A directory that receives base snapshots and log segments.", valueName: "dir"))
     var archiveDir: String?
 
-    @Option(help: ArgumentHelp("Where to serve /metrics, such as http://127.0.0.1:2381.", valueName: "urls"))
+    @Option(help: ArgumentHelp("Where to serve /metrics, /livez and /readyz, such as http://127.0.0.1:2389.", valueName: "urls"))
     var listenMetricsUrls: String?
 
     func run() throws {
@@ -107,6 +111,10 @@ struct RecordCommand: ParsableCommand {
             if let password = password ?? variable("PASSWORD") { settings.user = (user, password) }
             guard settings.user != nil else { throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD") }
         }
+        guard excludePrefix.allSatisfy({ !$0.isEmpty && !$0.utf8.contains(UInt8(ascii: "\n")) }) else {
+            throw ValidationError("--exclude-prefix is empty or has a line break; give a prefix such as /registry/secrets/")
+        }
+        settings.excluded = ExcludedPrefixes(value: Array(excludePrefix.joined(separator: "\n").utf8))
         let retention = GoLiteral.duration(historyRetention, allowsDays: true) ?? 0
         guard (HistorySettings.second...HistorySettings.maxDuration).contains(retention) else {
             throw ValidationError("--history-retention: expected at least 1s, such as 7d")

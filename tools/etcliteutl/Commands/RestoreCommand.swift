@@ -156,6 +156,7 @@ struct RestoreCommand: ParsableCommand {
         }
         let report = try plan.run(as: member, with: builder, progress: common.progressReporter())
         for error in report.replay.skipped { Output.standardError("note: not used: \(error)") }
+        for notice in report.notices { Output.standardError("note: \(notice)") }
         let identity = report.identity
         if common.json {
             let result = MergedJSON(first: ReplayResultJSON(report.replay), second: NewMemberJSON(report))

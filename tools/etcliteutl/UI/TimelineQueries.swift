@@ -6,23 +6,23 @@ import Recovery
 
 /// The page's queries about time.
 struct TimelineQueries {
-    private static let bars = 150
-    private static let ticks: UInt128 = 4
+    private static let bars = 160
+    private static let ticks = 4
 
     let scope: UIScope
 
-    /// The changes of the selection over the window, and the times at equally spaced indexes.
+    /// The changes of the selection in equal intervals of time over the window, and the times that label the axis.
     func timeline() throws(HistoryError) -> JSONValue {
         let (start, end) = (scope.window.lowerBound, scope.window.upperBound)
-        let buckets = try scope.view.activity(of: scope.keys, after: start, upTo: end, intervals: Self.bars).map {
+        var axis = TimeAxis(scope.view.recorded)
+        let bounds = try axis.divide(scope.window, into: Self.bars)
+        let buckets = try scope.view.activity(of: scope.keys, between: bounds.map(\.index)).map {
             JSONValue(fields: [
                 ("start", JSONValue($0.start)), ("end", JSONValue($0.end)), ("written", JSONValue($0.written)),
                 ("removed", JSONValue($0.removed)),
             ])
         }
-        let ticks = try (0...Self.ticks).map { (tick) throws(HistoryError) in
-            TimeText.json(try scope.changes.position(at: start + UInt64(UInt128(end - start) * tick / Self.ticks)).time) ?? .null
-        }
+        let ticks = stride(from: 0, to: bounds.count, by: Self.bars / Self.ticks).map { TimeText.json(bounds[$0].time) ?? .null }
         return JSONValue(fields: [
             ("source", JSONValue(scope.view.path)), ("windows", scope.changes.windows.json), ("start", JSONValue(start)),
             ("end", JSONValue(end)), ("buckets", .array(buckets)), ("ticks", .array(ticks)),
@@ -34,6 +34,7 @@ struct TimelineQueries {
         let position = try scope.changes.position(at: scope.index)
         let (purpose, command) = try UndoAdvice(scope: scope).advice(isDeletedOnly: isDeletedOnly)
         var selection = scope.name.isEmpty ? "All \(scope.space.name) keys" : KeyFormat.format(scope.name)
+        if scope.layout != nil, scope.name.isEmpty { selection = "The whole cluster" }
         if let namespace = scope.namespace {
             selection = namespace.isEmpty ? "Objects without a namespace" : "Namespace " + SafeText.escaped(namespace.utf8)
         }

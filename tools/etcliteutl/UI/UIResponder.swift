@@ -30,6 +30,7 @@ final class UIResponder: HTTPResponder {
     /// The view of a backup or an archive, which is costly to verify. A directory is opened for each request instead, because a read
     /// transaction would make the WAL of its server grow, and a server may start at any time.
     private var keptView: StoreView?
+    private lazy var search = AccidentSearch(prefix: source.layout.prefix)
 
     static func makeToken() -> String { Hex.encoded((0..<16).map { _ in UInt8.random(in: .min ... .max) }) }
 
@@ -85,6 +86,14 @@ final class UIResponder: HTTPResponder {
             if keptView?.kind == .archive { keptView = nil }
             return .null
         case "api/stores": return try KeyQueries(scope: scope()).stores()
+        case "api/accidents":
+            let (scope, start) = (try scope(), query.number("from"))
+            if start == nil, let progress = try search.advance(in: scope.view) {
+                return JSONValue(fields: [("progress", JSONValue(progress))])
+            }
+            return AccidentQueries(scope: scope, search: search).list(from: start)
+        case "api/accident":
+            return try AccidentQueries(scope: scope(), search: search).objects(of: query.number("id"), from: query.number("from"))
         case "api/timeline": return try scope().narrowingChanges { try TimelineQueries(scope: $0).timeline() }
         case "api/moment": return try TimelineQueries(scope: scope()).moment(isDeletedOnly: query.text("tab") == "deleted")
         case "api/seek":

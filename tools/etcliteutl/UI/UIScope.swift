@@ -25,6 +25,8 @@ struct UIQuery {
 
     func text(_ name: String) -> String? { parameters[name].map { String(decoding: $0, as: UTF8.self) } }
 
+    func number(_ name: String) -> UInt64? { text(name).flatMap { UInt64($0) } }
+
     /// The form in which the page passes a key back.
     static func encode(_ key: [UInt8]) -> JSONValue {
         JSONValue(GoText.percentEncoded(key) { (0x61...0x7a).contains($0 | 0x20) || "0123456789/-_.:".utf8.contains($0) })
@@ -73,7 +75,7 @@ struct UIScope {
         let space: KeySpace = query.text("api") == "v2" ? .v2 : .v3
         let now = Int64(Date().timeIntervalSince1970 * 1000) * 1_000_000
         let moment = try query.text("when").map { try Moment(parsing: $0, now: now) }
-        let index = try query.text("at").flatMap { UInt64($0) } ?? view.index(at: moment, in: space)
+        let index = try query.number("at") ?? view.index(at: moment, in: space)
         let (windows, last) = (view.changes.windows, view.lastIndex)
         if index > last { throw HistoryError.notYet(try view.current()) }
         guard let window = windows.first(where: { $0.contains(index) }) else { throw HistoryError.notRetained(windows) }

@@ -44,7 +44,9 @@ struct UndoAdvice {
         guard (name + namespace).allSatisfy(Self.isSafeArgument) else { return nil }
         var words = ["kube", "undelete"] + name
         if !namespace.isEmpty { words += ["-n"] + namespace }
-        if until < scope.view.lastIndex { words += ["--until", "\(until)"] }
+        // A source may end before the cluster does, so the command names the deletion that the page shows. A backup shows none:
+        // the deletion is after its last index.
+        if needsSource && scope.view.kind != .backup || until < scope.view.lastIndex { words += ["--until", "\(until)"] }
         return (purpose + " (it shows a preview and asks first):", command(words))
     }
 
@@ -77,11 +79,16 @@ struct UndoAdvice {
         return first != UInt8(ascii: "-") && KeyFormat.isText(bytes)
     }
 
-    private func command(_ arguments: [String]) -> String {
+    /// Only a running member is known to be part of a cluster that has this history, with these log indexes.
+    private var needsSource: Bool {
+        !scope.view.isRunning || MarkerFile.recording.exists(in: DataDirectory(path: scope.view.path))
+    }
+
+    /// The line for a shell, with the flags that name the store.
+    func command(_ arguments: [String]) -> String {
         let (view, source) = (scope.view, scope.source)
         var words = ["etclitectl"] + arguments
-        // Only a running member is known to be part of a cluster that has this history, with these log indexes.
-        if scope.space == .v3, !view.isRunning || MarkerFile.recording.exists(in: DataDirectory(path: view.path)) {
+        if scope.space == .v3, needsSource {
             words += [
                 "--source", view.path.hasPrefix("/") ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path,
             ]

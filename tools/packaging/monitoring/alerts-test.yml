@@ -228,3 +228,45 @@ tests:
       - expr: count by (job) (ALERTS{alertname="EtcliteReplicaLoopBlocked",alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="bad"}', values: 0x90}
+      - {series: 'up{job="good"}', values: 1x90}
+      - {series: 'etclite_recorder_revision{job="bad"}', values: 7 _x90}
+      - {series: 'etclite_recorder_revision{job="good"}', values: 7x90}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteRecorderDown",alertstate="firing"})
+        eval_time: 90m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_recorder_lag_seconds{job="bad"}', values: 0+60x90}
+      - {series: 'etclite_recorder_lag_seconds{job="good"}', values: 1x90}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteRecorderBehind",alertstate="firing"})
+        eval_time: 90m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_recorder_gaps_total{job="bad"}', values: 0x60 1x30}
+      - {series: 'etclite_recorder_gaps_total{job="good"}', values: 0 1x90}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteRecorderGap",alertstate="firing"})
+        eval_time: 90m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_recorder_gaps_total{job="bad"}', values: _x60 1x30}
+      - {series: 'etclite_recorder_gaps_total{job="good"}', values: _x60 0x30}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteRecorderGap",alertstate="firing"})
+        eval_time: 90m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_recorder_timelines_total{job="bad"}', values: 0x60 1x30}
+      - {series: 'etclite_recorder_timelines_total{job="good"}', values: 0 1x90}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteRecorderNewTimeline",alertstate="firing"})
+        eval_time: 90m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

@@ -161,3 +161,32 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A base snapshot does not fit into the history. Raise --history-max-bytes to this value.
+  # For `etcliteutl record`, under a `job` of its own. The rules of the history and the archive apply to it too.
+  - name: etclite-recorder
+    rules:
+      - alert: EtcliteRecorderDown
+        expr: up == 0 and on (job, instance) last_over_time(etclite_recorder_revision[7d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The recorder cannot be scraped. Start it before etcd compacts the changes that it lacks.
+      - alert: EtcliteRecorderBehind
+        expr: etclite_recorder_lag_seconds > 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The recording is not current. Read the log of the recorder, and check etcd and the free disk space.
+      - alert: EtcliteRecorderGap
+        expr: >-
+          increase(etclite_recorder_gaps_total[1h]) > 0
+          or (etclite_recorder_gaps_total > 0 unless etclite_recorder_gaps_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: The recording lacks some changes. Read the log of the recorder for their revisions and the cause.
+      - alert: EtcliteRecorderNewTimeline
+        expr: >-
+          increase(etclite_recorder_timelines_total[1h]) > 0
+          or (etclite_recorder_timelines_total > 0 unless etclite_recorder_timelines_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: etcd was restored or replaced. Remove the directory timeline-* of the recording once it is not needed.

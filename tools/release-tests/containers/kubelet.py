@@ -20,6 +20,8 @@ class Pod(Container):
         for mount in self.spec["volumeMounts"]:
             self.mounts.append((volumes[mount["name"]], mount["mountPath"], "ro" if mount.get("readOnly") else "rw"))
         security = manifest["spec"]["securityContext"] | self.spec.get("securityContext", {})
+        self.directory = self.spec.get("workingDir", "")
+        self.has_capabilities = "ALL" not in security.get("capabilities", {}).get("drop", [])
         if "runAsUser" in security:
             self.user = f"{security['runAsUser']}:{security.get('runAsGroup', 0)}"
 

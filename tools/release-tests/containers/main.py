@@ -3,11 +3,15 @@ import os
 import sys
 from pathlib import Path
 
+import beside_etcd
 import clusters
 import kubeadm
 from runtime import Container, Host, Image, Network, run, say
 
-SCENARIOS = {"compose": clusters.test_compose, "statefulset": clusters.test_statefulset, "kubeadm": kubeadm.test}
+SCENARIOS = {
+    "compose": clusters.test_compose, "statefulset": clusters.test_statefulset, "kubeadm": kubeadm.test,
+    "recorder": beside_etcd.test_recorder, "events": beside_etcd.test_events,
+}
 
 
 def labels_match_the_program(network, image):

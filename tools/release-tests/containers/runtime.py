@@ -126,6 +126,8 @@ class Container:
     # Each is a source, a destination, and "ro" or "rw".
     mounts: list = field(default_factory=list)
     user: str = ""
+    directory: str = ""
+    has_capabilities: bool = True
 
     @property
     def log(self):
@@ -149,6 +151,12 @@ class Container:
         """Runs another command with the same network, user, environment and mounts."""
         return run(*self.prepare(command), input=input)
 
+    def enter(self, *command):
+        """Runs a command in the running container, as `kubectl exec` does. It then sees that container's locks."""
+        process = self.host.directory / "process.json"
+        process.write_text(json.dumps(self.process_config(command)))
+        return run(*CRUN, "exec", "--process", process, self.process.args[-1])
+
     def prepare(self, command):
         name = f"container{next(serials)}"
         bundle = self.host.folder(f"bundles/{name}")
@@ -168,11 +176,11 @@ class Container:
 
     def process_config(self, command):
         uid, gid = map(int, (self.user or self.image.config.get("User") or "0:0").split(":"))
-        capabilities = [] if uid else [f"CAP_{name}" for name in CAPABILITIES]
+        capabilities = [] if uid or not self.has_capabilities else [f"CAP_{name}" for name in CAPABILITIES]
         return {
             "args": command,
             "env": self.image.config["Env"] + [f"{name}={value}" for name, value in self.environment.items()],
-            "cwd": self.image.config.get("WorkingDir", "/"),
+            "cwd": self.directory or self.image.config.get("WorkingDir", "/"),
             "user": {"uid": uid, "gid": gid},
             "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
             "noNewPrivileges": True,

@@ -1,5 +1,6 @@
 import History
 import MVCC
+import Recovery
 
 /// A backup as a history of one entry, which turns the backup's keys into the cluster's present ones.
 ///
@@ -19,6 +20,8 @@ final class BackupHistory: HistorySource {
         now = HistoryPosition(
             index: min(backup.now.index, .max - 1) + 1, time: 0, revision: try await target.revision(), keysIndex: 0)
     }
+
+    func refresh() {}
 
     func allWindows() -> [RetainedWindow] { [RetainedWindow(start: start, end: now)] }
 
@@ -47,6 +50,8 @@ final class BackupHistory: HistorySource {
         let deleted = DifferencePage(differences: old.found.map { difference($0.key, from: $0.state, to: nil) }, next: old.next)
         let written = DifferencePage(differences: new.found.map { difference($0.key, from: nil, to: $0.state) }, next: new.next)
         var page = deleted.followed(by: written)
+        // The backup's lack of these does not mean that they were created since.
+        page.differences.removeAll { $0.before == nil && backup.excluded.contains($0.key) || $0.key == ExcludedPrefixes.key }
         page.differences = page.differences.filter { !$0.isUnchanged }.map { difference($0.key, from: $0.before, to: $0.after) }
         return page
     }

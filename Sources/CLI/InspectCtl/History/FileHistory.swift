@@ -7,16 +7,22 @@ import Kubernetes
 import Presentation
 import Recovery
 
-/// The v3 history in a data directory, a backup or an archive, up to the state that it had when it was first opened.
+/// The v3 history in a data directory, a backup or an archive, up to the state that it had at `init` or `refresh`.
 final class FileHistory: HistorySource {
     static let otherClusterFlag = Flag("other-cluster", kind: .bool, usage: "accept a --source of another Kubernetes cluster")
 
     let space = KeySpace.v3
     let isFiltered = false
-    let now: HistoryPosition
+    private(set) var now: HistoryPosition
     let isBackup: Bool
-    private let path: String
-    private let windows: [RetainedWindow]
+    /// Only a directory can grow.
+    let isDirectory: Bool
+    /// Whether a member or a recorder was writing it. One in another container is not seen.
+    let isRunning: Bool
+    let excluded: ExcludedPrefixes
+
+    let path: String
+    private var windows: [RetainedWindow]
     /// Nil while paused.
     private var openView: StoreView?
 
@@ -25,6 +31,12 @@ final class FileHistory: HistorySource {
         for notice in view.notices { console.errorLine("Warning: " + SafeText.printable(notice)) }
         (self.path, now, isBackup, windows) = (path, try view.current(), view.kind == .backup, view.changes.windows)
         openView = view
+        isRunning = view.isRunning
+        isDirectory = view.kind == .directory
+        excluded = ExcludedPrefixes(value: Array(view.excludedPrefixes.joined(separator: "\n".utf8)))
+        if !excluded.all.isEmpty {
+            console.errorLine("Warning: the source was recorded with --exclude-prefix, and lacks the keys below \(excluded).")
+        }
     }
 
     private static func open(_ path: String, timeline: String?, scope: StoreView.Scope) throws(CommandError) -> StoreView {
@@ -45,31 +57,55 @@ final class FileHistory: HistorySource {
         return view
     }
 
-    /// Rejects a target that is known to be another Kubernetes cluster, where every guard for an absent key would hold.
+    /// Rejects a target that is not the source's Kubernetes cluster. Every guard for an absent key would hold there.
     ///
     /// The UID of `kube-system` survives a restore and a migration, which the store's cluster ID does not.
-    func requireSameCluster(as target: TargetCluster, flags: ParsedFlags) async throws {
-        func uid(_ state: KeyState?) -> String? { state.flatMap { ObjectMetadata($0.value)?.uid } }
-        let key = ObjectKey(resource: "namespaces", name: "kube-system").bytes(prefix: flags.string("etcd-prefix"))
+    ///
+    /// - Parameter needsProof: Whether to reject the target also if one of the two cannot be read.
+    func requireSameCluster(as target: TargetCluster, flags: ParsedFlags, needsProof: Bool = false) async throws {
         guard !flags.bool("other-cluster") else { return }
-        let present: String?
-        do { present = uid(try await target.states(of: [key])[key]) } catch V3.CallError.rejected(_, TargetCluster.deniedMessage)
-        {
+        let key = ObjectKey(resource: "namespaces", name: "kube-system").bytes(prefix: flags.string("etcd-prefix"))
+        func rejection(_ reason: String) -> CommandError {
+            let endpoints = target.client.endpoints.map(\.text).joined(separator: ",")
+            return CommandError(
+                v3: "\(path) may be of another Kubernetes cluster than \(endpoints): \(reason). "
+                    + "Check --endpoints, or add --other-cluster to write there anyway")
+        }
+        let present: KeyState?
+        let own: KeyState?
+        do { present = try await target.states(of: [key])[key] } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {
+            if needsProof { throw rejection("you may not read the namespace kube-system") }
             return
         }
-        guard let present else { return }
-        // An archive was opened without its base snapshots, and may have none.
-        let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil
-        let states =
-            try? view().kind == .archive ? Self.open(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
-        guard let own = uid(try? states?.state(of: key, in: .v3, at: now.index)), own != present else { return }
-        let endpoints = target.client.endpoints.map(\.text).joined(separator: ",")
-        throw CommandError(
-            v3: "\(path) is of another Kubernetes cluster than \(endpoints): their kube-system namespaces have different UIDs. "
-                + "Check --endpoints, or add --other-cluster to write there anyway")
+        do {
+            // An archive was opened without its base snapshots, and may have none.
+            let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil
+            let states =
+                try view().kind == .archive ? Self.open(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
+            own = try states.state(of: key, in: .v3, at: now.index)
+        } catch {
+            if needsProof { throw rejection("the source has no readable state that shows the namespace kube-system") }
+            return
+        }
+        guard let own, let present else {
+            if own != nil || present != nil { throw rejection("only one of them has the namespace kube-system") }
+            return
+        }
+        let uids = [own, present].compactMap { ObjectMetadata($0.value)?.uid }
+        guard uids.count == 2 ? uids[0] == uids[1] : own.value == present.value else {
+            throw rejection("their kube-system namespaces differ")
+        }
     }
 
-    func pause() { if openView?.isRunning == true { openView = nil } }
+    func refresh() throws {
+        guard isDirectory else { return }
+        pause()
+        let view = try view()
+        now = try view.current()
+        windows = view.changes.windows
+    }
+
+    func pause() { if isDirectory { openView = nil } }
 
     func allWindows() -> [RetainedWindow] { windows }
 
@@ -108,8 +144,10 @@ final class FileHistory: HistorySource {
     }
 
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws -> DifferencePage {
-        try view().changes.differences(
+        var page = try view().changes.differences(
             of: keys, after: start, upTo: end, limit: pageSize.map { PageLimit(items: $0) } ?? PageLimit())
+        page.differences.removeAll { $0.key == ExcludedPrefixes.key }
+        return page
     }
 
     /// Returns the first of the selected keys that exist at `index`, in order, and the key at which the next page starts.

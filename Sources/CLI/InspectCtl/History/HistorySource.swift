@@ -29,6 +29,9 @@ protocol HistorySource: AnyObject {
     /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
     /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) async throws -> DifferencePage
+    /// Advances `now`, if the source grows.
+    func refresh() async throws
+
     /// Closes the files of a running directory, whose WAL grows while they are open. Call it before waiting; a query reopens them.
     func pause()
 }

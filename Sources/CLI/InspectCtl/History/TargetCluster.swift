@@ -10,6 +10,7 @@ struct TargetCluster {
     static let deniedMessage = "etcdserver: permission denied"
     /// The default of `--max-txn-ops`.
     private static let maxKeysPerTransaction = 128
+    private static let maxProbes = 50_000
 
     let connection: InspectClient
 
@@ -35,13 +36,27 @@ struct TargetCluster {
     ///
     /// - Parameter revision: 0 for the present.
     func states(of keys: [[UInt8]], at revision: Int64 = 0) async throws -> [[UInt8]: KeyState] {
+        try await read(keys.map { ($0, revision) }, withValues: true)
+    }
+
+    /// Returns those of the keys that were created after one revision and up to another, by reading them at each.
+    /// Nil if that takes too many reads, or the revisions are compacted.
+    func created(among keys: [[UInt8]], after start: Int64, upTo end: Int64) async -> [[UInt8]]? {
+        guard start >= 0, start < end, end - start <= Self.maxProbes / max(keys.count, 1) else { return nil }
+        let probes = (start + 1...end).flatMap { revision in keys.map { (key: $0, revision: revision) } }
+        return try? await read(probes, withValues: false).filter { $0.value.created > start }.map(\.key)
+    }
+
+    /// Of several states of one key, the last is returned.
+    private func read(_ keys: [(key: [UInt8], revision: Int64)], withValues: Bool) async throws -> [[UInt8]: KeyState] {
         var (states, rest, size) = ([[UInt8]: KeyState](), keys[...], Self.maxKeysPerTransaction)
         while !rest.isEmpty {
             var request = Etcdserverpb_TxnRequest()
-            for key in rest.prefix(size) {
+            for (key, revision) in rest.prefix(size) {
                 var read = Etcdserverpb_RequestOp()
                 read.requestRange.key = Data(key)
                 read.requestRange.revision = revision
+                read.requestRange.keysOnly = !withValues
                 request.success.append(read)
             }
             do {

@@ -1,4 +1,5 @@
 import Ctl
+import FoundationEssentials
 import GoCompat
 import History
 import Kubernetes
@@ -7,29 +8,66 @@ import Presentation
 /// `etclitectl kube deleted`.
 enum DeletedCommand {
     static let command = Command(
-        name: "deleted", usage: "Lists the deletions, each with what it took along", argumentsUsage: "[options]",
+        name: "deleted", usage: "Lists the bursts of deletions, each with the command that undoes it",
+        argumentsUsage: "[options]",
         description: """
-            Prints one line for each deletion, oldest first, without events and leases. With -w json, one object per line.
-
+            Prints the bursts oldest first, without the routine turnover of Pods and Jobs. With -w json, one object per line.
             <when> is \(Moment.syntax).
             """,
-        flags: [Flag("since", kind: .string(), usage: "list the deletions after <when>, instead of all that are retained")],
-        action: .v3(run))
+        flags: [
+            Flag("since", kind: .string(), usage: "list the deletions after <when>, instead of all that are retained"),
+            Flag("until", kind: .string(), usage: "list the deletions that began up to <when>"), KubeCommands.selectorFlag,
+        ], action: .v3(run))
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         guard invocation.arguments.isEmpty else {
-            throw CommandError(v3: "kube deleted takes no argument; select with -n and --since", status: CommandError.badUsage)
+            throw CommandError(
+                v3: "kube deleted takes no argument; select with --since, -n and -l", status: CommandError.badUsage)
         }
-        let (isJSON, namespace, console) = (try invocation.printsJSON(), invocation.flags.string("namespace"), invocation.console)
+        let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
         let reader = try await DeletionReader(invocation)
-        let deletions = try await reader.allDeletions().filter { deletion in
-            namespace.isEmpty || deletion.keys.contains { $0.namespace == namespace || $0.isNamespace && $0.name == namespace }
+        try await reader.read()
+        let deletions = reader.log.deletions()
+        let bursts = reader.selection.bursts(in: deletions)
+        for burst in bursts {
+            let command = reader.undeleteCommand(
+                burst.arguments + (reader.selection.followsBurst && burst.deletions.areRecent ? ["--follow"] : []))
+            if isJSON {
+                console.line(burst.json(command: command).line)
+            } else {
+                for line in [burst.text] + burst.deletions.lines + ["  To undo it: " + command, ""] { console.line(line) }
+            }
         }
-        for deletion in deletions { console.line(isJSON ? deletion.json.line : deletion.text) }
-        if deletions.isEmpty, !isJSON { console.errorLine("No deletions below \(SafeText.printable(reader.prefix)).") }
-        if reader.history.isFiltered { console.errorLine("Objects that you may not read are left out.") }
-        guard !reader.isComplete else { return }
-        let windows = await reader.history.allWindows()
-        console.errorLine("Only the deletions in the retained history are listed: \(windows.text).")
+        if deletions.isEmpty { try await requireKubernetes(in: reader) }
+        if bursts.isEmpty { console.errorLine("No deletions below \(SafeText.printable(reader.prefix)).") }
+
+        var earlier = reader.selection
+        earlier.after = 0
+        let cut = earlier.bursts(in: deletions).first { burst in
+            burst.first.index <= reader.selection.after
+                && burst.deletions.contains { $0.removals.contains { $0.change.index > reader.selection.after } }
+        }
+        if let cut { console.errorLine("A burst began before --since. To see all of it, give --since \(cut.arguments[1]).") }
+        console.errorLine(reader.coverage)
     }
+
+    /// For another store or prefix, "no deletions" would read as "nothing was lost".
+    private static func requireKubernetes(in reader: DeletionReader) async throws {
+        let namespaces = KeySelection(.v3, prefix: ObjectKey(resource: "namespaces", name: "").bytes(prefix: reader.prefix))
+        var page = reader.files.flatMap { try? $0.page(of: namespaces, at: $0.now.index, limit: 1) }
+        if let live = reader.history as? HistoryClient {
+            if await live.allWindows().isEmpty { throw live.notRetained() }
+            page = try? await TargetCluster(live.connection).page(of: namespaces, limit: 1)
+        }
+        guard page?.found.isEmpty == true else { return }
+        throw CommandError(
+            v3:
+                "there is no Kubernetes namespace below \(SafeText.printable(reader.prefix)); check --endpoints, --source and --etcd-prefix"
+        )
+    }
+}
+
+extension [Deletion] {
+    /// Whether the last removal is so recent that more may follow.
+    var areRecent: Bool { contains { $0.mayBeRunning(at: Int64(Date().timeIntervalSince1970 * 1e9)) } }
 }

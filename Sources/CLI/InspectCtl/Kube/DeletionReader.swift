@@ -1,155 +1,197 @@
 import Ctl
+import GoCompat
 import History
 import Kubernetes
 import MVCC
 import Presentation
 
-/// The changes from which one deletion is reconstructed. They are all that an undelete needs from the history.
-struct DeletionRecord {
-    let root: ObjectKey
-    /// In order for each key.
-    private(set) var changes: [KeyChange] = []
-    /// The states just before the deletion began.
-    private(set) var before: [ObjectKey: KeyState] = [:]
-    /// The last changes of the encrypted objects that changed since, without values.
-    var encrypted: [(key: ObjectKey, last: KeyChange)] = []
-    /// The same for the claims and Secrets that were created since, and are gone again.
-    var transient: [(key: ObjectKey, last: KeyChange)] = []
-    /// The revisions that created an object with exactly its old value.
-    private(set) var restoringRevisions: Set<Int64> = []
-    /// Where the history ends, or has a gap. Nil for a saved record.
-    var end: HistoryPosition?
-    var hasLaterGap = false
-    var isFiltered = false
-    private var log: DeletionLog
-    private let prefix: String
+/// Reads the deletions that the flags of `kube deleted` or `kube undelete` select, and knows what the history lacks.
+final class DeletionReader {
+    /// The changes after `start` and up to the revision `end` are not in the history.
+    typealias Gap = (start: HistoryPosition, end: Int64)
 
-    init(of root: ObjectKey, prefix: String) { (self.root, self.prefix, log) = (root, prefix, DeletionLog(prefix: prefix)) }
-
-    mutating func add(_ change: KeyChange) {
-        guard let key = ObjectKey(change.key, prefix: prefix) else { return }
-        if log.add(change) || before[key] == nil { changes.append(change) }
-        before[key] = before[key] ?? change.before
-        if change.before == nil, let after = change.after, after.value == before[key]?.value {
-            restoringRevisions.insert(after.created)
-        }
-    }
-
-    var deletion: Deletion? { log.deletions().first { $0.root.node.key == root } }
-
-    /// The reasons to believe that the deletion took more than the record shows, each with what to do.
-    ///
-    /// - Parameter revision: That of the cluster before the undelete.
-    func doubts(at revision: Int64) -> [String] {
-        guard let deletion else { return [] }
-        var doubts = deletion.likelyMembers(among: encrypted).map {
-            "\($0.argumentText) is encrypted, and this deletion probably took it or left it terminating. Check it with kubectl, "
-                + "and undelete it by name once it is gone."
-        }
-        if deletion.root.node.metadata == nil, root.isContainer, deletion.removals.count == 1 {
-            doubts.append(
-                "the start of this deletion is encrypted, so the contents are not found. Use `etclitectl revert` for them.")
-        }
-        if let end, end.revision < revision, deletion.mayContinue(after: end.time) {
-            doubts.append(
-                "the history stops at \(end.text), when the deletion may have been under way. "
-                    + "For the rest, give a --source that reaches further, or a backup from before the deletion.")
-        }
-        if isFiltered { doubts.append("objects that you may not read are left out. Repeat this as a user who may read all.") }
-        return doubts
-    }
-}
-
-/// Reads the deletions of Kubernetes objects from a history. It never reads events and leases, which are most of the changes.
-struct DeletionReader {
     let history: any HistorySource
-    let prefix: String
-    /// The retained ranges of log indexes after `--since`, oldest first.
-    let spans: [(after: UInt64, upTo: UInt64)]
-    /// Whether the history has all changes after `--since`.
-    let isComplete: Bool
+    let files: FileHistory?
+    var selection = DeletionSelection()
+    private(set) var log: DeletionLog
+    /// The last window ends where the reading has got to.
+    private var windows: [RetainedWindow] = []
+    private var isStartRetained = true
+    private var searchStart: HistoryPosition?
+    private let invocation: V3.Invocation
+
+    var prefix: String { log.prefix }
 
     init(_ invocation: V3.Invocation, target: TargetCluster? = nil) async throws {
-        let since = try invocation.moment("since")
-        let history = try await invocation.historySource(since: since, target: target)
-        let windows = await history.allWindows()
-        let (start, isRetained) = try await history.retainedIndex(since: since)
-        (self.history, prefix) = (history, invocation.flags.string("etcd-prefix"))
-        spans = windows.filter { $0.end.index > start }.map { (max($0.start.index, start), $0.end.index) }
-        isComplete = isRetained && windows.last?.contains(start) == true
-    }
-
-    private var lastingKeys: [KeySelection] {
-        var (rest, selections) = (KeySelection(.v3, prefix: ObjectKey.root(prefix)), [KeySelection]())
-        for resource in ObjectKey.ephemeralResources.sorted() {
-            let skipped = ObjectKey(resource: resource, name: "").bytes(prefix: prefix)
-            selections.append(KeySelection(.v3, KeyRange(rest.range.start, .before(skipped))))
-            // '0' follows '/' in ASCII.
-            rest = rest.resuming(at: skipped.dropLast() + [UInt8(ascii: "0")])
-        }
-        return selections + [rest]
-    }
-
-    /// Oldest first.
-    func allDeletions() async throws -> [Deletion] {
-        var deletions: [Deletion] = []
-        for span in spans { deletions += try await self.deletions(of: lastingKeys, after: span.after, upTo: span.upTo) }
-        return deletions
-    }
-
-    private func deletions(of selections: [KeySelection], after start: UInt64, upTo end: UInt64) async throws -> [Deletion] {
-        var log = DeletionLog(prefix: prefix)
-        for keys in selections {
-            try await history.visitChanges(of: keys, after: start, upTo: end) { changes in
-                for change in changes { log.add(change) }
-                return true
+        let flags = invocation.flags
+        if flags.given.contains("selector") {
+            guard let labels = LabelSelector(flags.string("selector")) else {
+                throw CommandError(
+                    v3: "--selector is malformed; write it as for kubectl, such as app=web,tier!=db",
+                    status: CommandError.badUsage)
             }
+            selection.labels = labels
         }
-        return log.deletions()
+        selection.namespace = flags.string("namespace")
+        self.invocation = invocation
+        log = DeletionLog(prefix: flags.string("etcd-prefix"))
+        history = try await invocation.historySource(since: invocation.moment("since"), target: target)
+        files = history as? FileHistory ?? (history as? BackupHistory)?.backup
     }
 
-    /// Reads the object's last deletion that began at or before the log index `until`.
-    func record(of root: ObjectKey, until: UInt64) async throws -> DeletionRecord? {
-        let key = KeySelection(.v3, KeyRange(root.bytes(prefix: prefix)))
-        for span in spans.reversed() where span.after < until {
-            guard let last = try await deletions(of: [key], after: span.after, upTo: min(until, span.upTo)).last else { continue }
-            return try await record(of: root, after: max(last.root.change.index, 1) - 1, upTo: span.upTo)
+    /// Gives a recorder some time to reach this revision.
+    func catchUp(with revision: Int64) async throws {
+        guard let files, files.isDirectory else { return }
+        for _ in 0..<(files.isRunning ? 20 : 2) where history.now.revision < revision {
+            try await Task.sleep(for: .milliseconds(500))
+            try await history.refresh()
         }
-        return nil
     }
 
-    /// The net differences cost one item for each key, however often it changed. They tell which keys' changes are worth reading.
-    private func record(of root: ObjectKey, after start: UInt64, upTo end: UInt64) async throws -> DeletionRecord {
-        var record = DeletionRecord(of: root, prefix: prefix)
-        record.hasLaterGap = end < history.now.index
-        record.end = await history.allWindows().first { record.hasLaterGap && $0.end.index == end }?.end ?? history.now
-        var (nodes, lastIndexes) = ([ObjectNode](), [ObjectKey: UInt64]())
-        for keys in lastingKeys {
-            try await history.visitDifferences(of: keys, after: start, upTo: end) { differences in
-                for difference in differences {
-                    guard let key = ObjectKey(difference.key, prefix: prefix) else { continue }
-                    guard let before = difference.before else {
-                        if difference.after == nil, ["persistentvolumeclaims", "secrets"].contains(key.qualifiedResource) {
-                            record.transient.append((key, difference.last.withoutValues))
-                        }
-                        continue
-                    }
-                    nodes.append(ObjectNode(key, value: before.value))
-                    lastIndexes[key] = difference.last.index
-                    if StoredValue.isEncrypted(before.value) { record.encrypted.append((key, difference.last.withoutValues)) }
+    /// Resolves `--since` and `--until`, and reads the history from a little before the selection to its end.
+    func read() async throws {
+        windows = await history.allWindows()
+        try await resolveMoments()
+        for window in windows.dropLast() { log.addGap(after: window.end.index) }
+        var start = selection.after
+        if let object = selection.object {
+            let key = [KeySelection(.v3, KeyRange(object.bytes(prefix: prefix)))]
+            var own = log
+            try await visit(key, after: start) { own.add($0) }
+            guard let found = selection.bursts(in: own.deletions()).first else { return }
+            start = await contextStart(before: max(found.first.index, 1) - 1)
+            try await visit(key, after: selection.after, upTo: start) { log.add($0) }
+        } else {
+            start = await contextStart(before: start)
+        }
+        try await visit(log.lastingKeys, after: start) { log.add($0) }
+    }
+
+    private func resolveMoments() async throws {
+        let since = try invocation.moment("since")
+        guard since.map(history.isInFuture) != true else {
+            throw CommandError(v3: "--since is in the future; check its date and time zone")
+        }
+        if case .time = since, files?.isBackup == true {
+            throw CommandError(
+                v3: "a backup has no times; run `kube deleted` without --since, and then the command that it prints")
+        }
+        (selection.after, isStartRetained) = try await history.retainedIndex(since: since)
+        if since != nil, selection.after > 0 { searchStart = try? await history.position(at: .index(selection.after)) }
+        selection.upTo = history.now.index
+        selection.followsBurst = true
+        guard let until = try invocation.moment("until") else { return }
+        selection.upTo = try await history.position(at: until).index
+        selection.followsBurst = invocation.flags.given.contains("follow") && invocation.flags.bool("follow")
+        guard selection.after <= selection.upTo else { throw CommandError(v3: "--since is later than --until; exchange them") }
+    }
+
+    /// The earlier changes show the causes of the first removals, and the deletions around the selected ones.
+    private func contextStart(before index: UInt64) async -> UInt64 {
+        guard let window = windows.first(where: { $0.contains(index) }) else { return index }
+        guard index > window.start.index, let time = try? await history.position(at: .index(index)).time else { return index }
+        let earlier = max(time, 0) - Burst.maxHold.components.seconds * 1_000_000_000
+        guard earlier > window.start.time, let found = try? await history.position(at: .time(earlier)) else {
+            return window.start.index
+        }
+        return min(found.index, index)
+    }
+
+    private func visit(_ selections: [KeySelection], after start: UInt64, upTo end: UInt64 = .max, _ body: (KeyChange) -> Void)
+        async throws
+    {
+        for window in windows where max(window.start.index, start) < min(window.end.index, end) {
+            for keys in selections {
+                try await history.visitChanges(of: keys, after: max(window.start.index, start), upTo: min(window.end.index, end))
+                { changes in
+                    changes.forEach(body)
+                    return true
                 }
             }
         }
-        for objects in Dictionary(grouping: nodes.reachable(from: root), by: \.qualifiedResource).values {
-            let keys = objects.map { $0.bytes(prefix: prefix) }.sorted { $0.compareBytes(to: $1) < 0 }
-            let (range, wanted) = (KeyRange(keys[0], .before(keys[keys.count - 1] + [0])), Set(keys))
-            let last = objects.compactMap { lastIndexes[$0] }.max() ?? end
-            try await history.visitChanges(of: KeySelection(.v3, range), after: start, upTo: last) { changes in
-                for change in changes where wanted.contains(change.key) { record.add(change) }
-                return true
-            }
+    }
+
+    /// Returns nil if nothing is selected.
+    func accident(continuing earlier: Accident? = nil) async throws -> Accident? {
+        defer { history.pause() }
+        guard var accident = Accident(log, selection: selection) else { return nil }
+        for change in earlier?.changes ?? [] { accident.add(change) }
+        for (keys, start, end) in accident.reads { try await visit([keys], after: start, upTo: end) { accident.add($0) } }
+        return accident
+    }
+
+    /// Reads on to the present. After a failure nothing has changed, so `gaps` has what was not read.
+    func follow(_ accident: Accident) async -> Accident {
+        defer { history.pause() }
+        let saved = (log, windows)
+        do {
+            try await history.refresh()
+            guard let end = windows.last?.end, end.index < history.now.index else { return accident }
+            windows[windows.count - 1].end = history.now
+            try await visit(log.lastingKeys, after: end.index) { log.add($0) }
+            return try await self.accident(continuing: accident) ?? accident
+        } catch {
+            (log, windows) = saved
+            return accident
         }
-        record.isFiltered = history.isFiltered
-        return record
+    }
+
+    /// Takes the accident from the changes that an earlier run has saved, instead of the history.
+    func accident(from changes: [KeyChange], after start: UInt64, upTo end: UInt64) -> Accident? {
+        log = DeletionLog(prefix: prefix)
+        windows = []
+        selection.after = start
+        selection.upTo = end
+        for change in changes { log.add(change) }
+        var accident = Accident(log, selection: selection)
+        for change in changes { accident?.add(change) }
+        return accident
+    }
+
+    // MARK: The extent of the search
+
+    /// Whether `--until` names a point of the history, and not a time after its end.
+    var isEndPinned: Bool {
+        guard let until = try? invocation.moment("until") else { return false }
+        if case .time = until { return selection.upTo < windows.last?.end.index ?? 0 }
+        return true
+    }
+
+    /// The gaps after `--since`, including the one between the end of the history and this revision of the cluster.
+    func gaps(upTo revision: Int64) -> [Gap] {
+        let ends = windows.dropFirst().map(\.start.revision) + [revision]
+        return zip(windows.map(\.end), ends).map { Gap($0, $1) }.filter {
+            $0.start.revision < $0.end && $0.start.index >= selection.after
+        }
+    }
+
+    /// Says what was searched, and where that ends.
+    var coverage: String {
+        if let files, files.isBackup {
+            return "Compared the cluster with the backup of \(files.now.text), which knows of no later change."
+        }
+        var searched = windows.filter { $0.end.index >= selection.after }
+        if let searchStart, !searched.isEmpty { searched[0].start = searchStart }
+        let name = files.map { SafeText.printable($0.path) } ?? "the cluster's history"
+        var sentences = [searched.isEmpty ? "There is no history in \(name)." : "Searched \(name) from \(searched.text)."]
+        if !isStartRetained { sentences.append("The history does not reach back to --since.") }
+        if let files {
+            sentences.append(
+                files.isRunning ? "Later deletions are not recorded yet." : "It ends there, so later deletions are unknown.")
+        }
+        if history.isFiltered { sentences.append("Objects that you may not read are left out.") }
+        return sentences.joined(separator: " ")
+    }
+
+    /// Returns `etclitectl kube undelete` with these arguments, and with the flags that lead to the same history.
+    func undeleteCommand(_ arguments: [String], keepingFilters: Bool = true) -> String {
+        let flags = invocation.flags
+        let filters = keepingFilters && selection.object == nil ? ["namespace", "selector"] : []
+        var words = ["etclitectl", "kube", "undelete"] + arguments
+        for name in filters + ["source", "timeline", "etcd-prefix", "cacert", "cert", "key"] where flags.given.contains(name) {
+            words += ["--" + name, flags.string(name)]
+        }
+        if flags.given.contains("endpoints") { words += ["--endpoints", flags.list("endpoints").joined(separator: ",")] }
+        return SafeText.escaped(words.map(SafeText.shellQuoted).joined(separator: " ").utf8)
     }
 }

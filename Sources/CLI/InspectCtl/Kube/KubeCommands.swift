@@ -5,6 +5,8 @@ import GoCompat
 enum KubeCommands {
     static let prefixFlag = Flag("etcd-prefix", kind: .string(default: "/registry"), usage: "the --etcd-prefix of kube-apiserver")
 
+    static let selectorFlag = Flag("selector", "l", kind: .string(), usage: "only the objects with these labels, such as app=web")
+
     static let command = Command(
         name: "kube", usage: "Shows the past of Kubernetes objects, and brings deleted ones back", argumentsUsage: "<subcommand>",
         flags: [

@@ -46,7 +46,7 @@ enum ObjectCommands {
 
     @Sendable private static func printObject(_ invocation: V3.Invocation) async throws {
         let (flags, isJSON) = (invocation.flags, try invocation.printsJSON())
-        let (key, state) = try await read(invocation, at: invocation.moment("at"))
+        let (key, state, present) = try await read(invocation, at: invocation.moment("at"))
         let name = KeyFormat.format(key)
         guard let state else {
             throw CommandError(
@@ -59,31 +59,66 @@ enum ObjectCommands {
             throw CommandError(v3: "\(name) \(problem); `etclitectl kube undelete` and `revert` restore it byte for byte")
         }
         if object.hidesSecrets { invocation.console.errorLine("The Secret's data is hidden. To apply it, add --show-secrets.") }
-        let tree = flags.bool("full") ? object.tree : object.manifest
+        let living = Set(present.flatMap { ObjectMetadata($0.value)?.owners.map(\.uid) } ?? [])
+        for owner in object.metadata.owners where !flags.bool("full") && !living.contains(owner.uid) {
+            let name = SafeText.printable("\(owner.kind) \(owner.name)")
+            invocation.console.errorLine(
+                "The reference to its owner \(name) is left out. If that still exists, copy it from --full.")
+        }
+        let tree = flags.bool("full") ? object.tree : object.manifest(keepingOwners: living)
         invocation.console.line(isJSON ? tree.indented : tree.yaml)
     }
 
-    private static func read(_ invocation: V3.Invocation, at moment: Moment?) async throws -> (key: [UInt8], state: KeyState?) {
+    /// Without a moment, the state is the last one, even of a deleted object. `present` is known only without `--source`.
+    private static func read(_ invocation: V3.Invocation, at moment: Moment?) async throws -> (
+        key: [UInt8], state: KeyState?, present: KeyState?
+    ) {
         let prefix = invocation.flags.string("etcd-prefix")
-        if let files = try invocation.fileHistory(scope: .keys(at: moment)) {
+        if let files = try invocation.fileHistory(scope: moment == nil ? .everything : .keys(at: moment)) {
             let key = try await invocation.objectKey(history: files, cluster: nil).bytes(prefix: prefix)
             let position = try files.position(at: moment ?? .latest)
             invocation.console.errorLine("As of \(position.text) of the source.")
-            return (key, try files.page(of: KeySelection(.v3, KeyRange(key)), at: position.index).found.first?.state)
+            let state = try files.page(of: KeySelection(.v3, KeyRange(key)), at: position.index).found.first?.state
+            guard state == nil, moment == nil else { return (key, state, nil) }
+            return (key, try await deletedState(of: key, in: files, invocation.console), nil)
         }
         let cluster = try await TargetCluster(invocation)
-        let history = moment == nil ? nil : try await HistoryClient(cluster.connection, space: .v3, console: invocation.console)
+        var history: HistoryClient?
+        // etcd has no history, and can still show a present object.
+        do { history = try await HistoryClient(cluster.connection, space: .v3, console: invocation.console) } catch
+            where moment == nil
+        {}
         let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(prefix: prefix)
         let present = try await cluster.states(of: [key])[key]
-        guard let history, let moment else { return (key, present) }
+        guard let history, moment != nil || present == nil else { return (key, present, present) }
+        guard let moment else {
+            try await history.refresh()
+            return (key, try await deletedState(of: key, in: history, invocation.console), nil)
+        }
         let index = try await history.position(at: moment).index
         // `index` is not after the read, and the history now reaches past the read. Without a change in between, the states are equal.
         try await history.refresh()
         let end = await history.allWindows().first { $0.contains(index) }?.end.index ?? history.now.index
         let later = try await history.differences(of: KeySelection(.v3, KeyRange(key)), after: index, upTo: end)
-        if let difference = later.differences.first { return (key, difference.before) }
+        if let difference = later.differences.first { return (key, difference.before, present) }
         try await history.require(after: index, upTo: history.now.index)
-        return (key, present)
+        return (key, present, present)
+    }
+
+    /// Reads only the last window, because a gap may hide a later object of this name.
+    private static func deletedState(of key: [UInt8], in history: any HistorySource, _ console: Console) async throws -> KeyState?
+    {
+        guard let window = await history.allWindows().last, window.end.index == history.now.index else { return nil }
+        var last: KeyChange?
+        try await history.visitChanges(of: KeySelection(.v3, KeyRange(key)), after: window.start.index, upTo: window.end.index) {
+            changes in
+            last = changes.last { $0.after == nil } ?? last
+            return true
+        }
+        console.errorLine(
+            last.map { "It was deleted at index \($0.index) (\($0.timeText)). This is its last state." }
+                ?? "Searched \(window.text).")
+        return last?.before
     }
 
     // MARK: history

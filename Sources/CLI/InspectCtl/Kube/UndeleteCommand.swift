@@ -6,28 +6,34 @@ import InspectProto
 import Kubernetes
 import Presentation
 
-/// `etclitectl kube undelete`: shows a preview, asks, writes, and checks that the objects stay. See docs/undelete.md.
+/// `etclitectl kube undelete`: shows a preview, asks, writes, and checks the outcome. See docs/undelete.md.
 final class UndeleteCommand {
     static let command = Command(
-        name: "undelete", usage: "Brings back a deleted object, and all that its deletion took along",
-        argumentsUsage: "[options] <kind> <name>",
+        name: "undelete", usage: "Undoes the deletions of a time, or that of one object",
+        argumentsUsage: "[options] (--since <when> | <kind> <name>)",
         description: """
-            Restores the objects as they were before the deletion began, with their UIDs. Also rescues a terminating object.
-            Shows a preview, asks, writes, and then waits. The exit status is 0 only if the objects are back and have stayed.
-
+            Restores the objects as they were before the accident began, with their UIDs. Also rescues terminating objects.
+            Shows a preview, asks, writes, and then waits. The exit status is 0 only if the objects are back and have stayed,
+            and the workloads have their Pods again. `etclitectl kube deleted` prints the command for each accident.
             <when> is \(Moment.syntax).
             """,
         flags: [
-            Flag("since", kind: .string(), usage: "search only the history after <when>"),
-            Flag(
-                "until", kind: .string(),
-                usage: "undo the last deletion that began up to <when>, such as an index from `kube deleted`"),
+            Flag("since", kind: .string(), usage: "undo the deletions that began after <when>"),
+            Flag("until", kind: .string(), usage: "undo only those that began up to <when>; of a named object, the last of them"),
+            KubeCommands.selectorFlag,
+            Flag("follow", kind: .bool, usage: "also undo the rest of a burst that was still going on at --until"),
             Flag(
                 "force", kind: .bool,
                 usage: "also restore the objects that were deleted again since, or whose namespace is a new one"),
+            Flag(
+                "assume-readable", kind: .bool,
+                usage: "also restore objects with an encryption key or a version that no other object has"),
             // The garbage collector looks for new CRDs every 30 s.
-            Flag("wait", kind: .duration(default: 40_000_000_000, text: "40s"), usage: "how long the objects must stay"),
-            Flag("plan", kind: .string(), usage: "the file of an unfinished undelete, in case the history has lost the deletion"),
+            Flag(
+                "wait", kind: .duration(default: 40_000_000_000, text: "40s"),
+                usage: "how long the objects must stay; the next Pod may take three times as long"),
+            Flag(
+                "plan", kind: .string(), usage: "the file of an unfinished undelete, in case the history has lost the deletions"),
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"), FileHistory.otherClusterFlag,
         ], action: .v3(run))
@@ -35,198 +41,289 @@ final class UndeleteCommand {
     private let invocation: V3.Invocation
     private let isJSON: Bool
     private let cluster: TargetCluster
+    private let reader: DeletionReader
+    private let run: UndeleteRun
     private let subject: RevertPlan.Subject
-    private let record: DeletionRecord
-    private let deletion: Deletion
     /// That of the cluster, before the history was opened.
     private let revision: Int64
+    private var accident: Accident
     private var saved: RevertPlan?
+    /// The objects that the user has been asked about.
+    private var offered: Set<ObjectKey> = []
+    private var caveats: [ObjectKey: String] = [:]
 
     private var console: Console { invocation.console }
     private var flags: ParsedFlags { invocation.flags }
+    private var isFollowing: Bool {
+        reader.selection.object == nil && reader.selection.followsBurst && accident.deletions.areRecent
+    }
+    private var report: UndeleteReport { UndeleteReport(accident: accident, reader: reader, run: run) }
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws { try await UndeleteCommand(invocation).execute() }
 
     private init(_ invocation: V3.Invocation) async throws {
-        let (flags, isJSON, until) = (invocation.flags, try invocation.printsJSON(), try invocation.moment("until"))
-        let cluster = try await TargetCluster(invocation)
-        let status = try await cluster.status()
-        let reader = try await DeletionReader(invocation, target: cluster)
-        let files = reader.history as? FileHistory ?? (reader.history as? BackupHistory)?.backup
-        try await files?.requireSameCluster(as: cluster, flags: flags)
-        let root = try await invocation.objectKey(history: reader.history, cluster: cluster)
-        let subject = RevertPlan.Subject(
-            cluster: status.clusterID, api: KeySpace.v3.rawValue,
-            key: Data(root.bytes(prefix: reader.prefix)),
-            rangeEnd: Data("undelete".utf8), isFromFiles: flags.given.contains("source"))
-        let saved = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
-        var found: DeletionRecord?
-        if let saved {
-            let index = saved.header.index
-            guard saved.header.subject == subject, until == .index(index) else {
-                throw CommandError(
-                    v3: "\(saved.path) is for another cluster, object or --until; run the command as it was printed")
-            }
-            // The history is preferred, because it also knows what was deleted since.
-            found = try await reader.record(of: root, until: index)
-            if found?.deletion?.root.change.index != index {
-                found = try await DeletionRecord(of: root, prefix: reader.prefix, from: saved)
-            }
-        } else {
-            let end = if let until { try await reader.history.position(at: until) } else { reader.history.now }
-            found = try await reader.record(of: root, until: end.index)
-        }
-        guard let found, let deletion = found.deletion else {
+        let flags = invocation.flags
+        guard invocation.arguments.isEmpty ? flags.given.contains("since") : !flags.given.contains("selector") else {
             throw CommandError(
-                v3: root.isEphemeral
-                    ? "events and leases are not undeleted; use `etclitectl revert`"
-                    : "no deletion of \(root.argumentText) begins in the history. Check the name with `etclitectl kube deleted`, "
-                        + "or give an older archive or backup as --source. A deletion within a gap needs a backup from before it")
+                v3: "give --since, with -n or -l to narrow it, or name an object, such as `deployment web -n shop`. "
+                    + "`etclitectl kube deleted` lists the choices", status: CommandError.badUsage)
         }
-        (self.invocation, self.isJSON, self.cluster, self.subject, self.saved) = (invocation, isJSON, cluster, subject, saved)
-        (record, self.deletion, revision) = (found, deletion, status.revision)
+        self.invocation = invocation
+        isJSON = try invocation.printsJSON()
+        cluster = try await TargetCluster(invocation)
+        let status = try await cluster.status()
+        revision = status.revision
+        reader = try await DeletionReader(invocation, target: cluster)
+        if !flags.bool("other-cluster") { try await reader.catchUp(with: revision) }
+        try await reader.files?.requireSameCluster(as: cluster, flags: flags, needsProof: true)
+        if !invocation.arguments.isEmpty {
+            reader.selection.object = try await invocation.objectKey(history: reader.history, cluster: cluster)
+        }
+
+        let selected = reader.selection.object?.arguments ?? [flags.string("namespace"), flags.string("selector")]
+        subject = RevertPlan.Subject(
+            cluster: status.clusterID, api: KeySpace.v3.rawValue,
+            key: Data(([reader.prefix] + selected).joined(separator: " ").utf8),
+            rangeEnd: Data("undelete".utf8), isFromFiles: reader.files != nil)
+        saved = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
+        if let saved, try saved.header.subject != subject || invocation.moment("until") != .index(saved.header.index) {
+            throw CommandError(
+                v3: "\(saved.path) is for another cluster, selection or --until; run the command as it was printed")
+        }
+        accident = try await Self.findAccident(reader, saved: saved, invocation.console)
+
+        var options = UndeletePlan.Options()
+        options.isForced = flags.bool("force")
+        options.assumesReadable = flags.bool("assume-readable")
+        run = try await UndeleteRun(accident, from: reader.log, cluster, options: options, console: invocation.console)
+    }
+
+    private static func findAccident(_ reader: DeletionReader, saved: RevertPlan?, _ console: Console) async throws -> Accident {
+        // The history is preferred, because it also knows what was deleted since.
+        if let saved, (try? await reader.history.require(after: saved.header.to.position.index, upTo: saved.header.index)) == nil
+        {
+            let changes = try await saved.changes()
+            if let found = reader.accident(from: changes, after: saved.header.to.position.index, upTo: saved.header.index) {
+                console.errorLine(
+                    "Warning: the history has lost these deletions. They are read from --plan, which knows of no later one.")
+                return found
+            }
+        }
+        try await reader.read()
+        let object = reader.selection.object
+        guard object?.isEphemeral != true else {
+            throw CommandError(v3: "events and leases are not undeleted; use `etclitectl revert`")
+        }
+        guard let found = try await reader.accident() else {
+            throw CommandError(
+                v3:
+                    "no deletion \(object.map { "of " + $0.argumentText } ?? "that matches") begins in the history. \(reader.coverage)\n"
+                    + "Check the selection with `etclitectl kube deleted`. For a deletion outside that time, give another --source, such as a backup from before it"
+            )
+        }
+        if let object, found.deletions[0].root.node.isDerived {
+            throw CommandError(
+                v3: "\(object.argumentText) is made by a controller, which replaces it; undelete its owner if that is gone")
+        }
+        return found
     }
 
     private func execute() async throws {
-        let plan = UndeletePlan(deletion, before: record.before, isForced: flags.bool("force"))
-        var run = try await UndeleteRun(
-            plan, cluster, prefix: flags.string("etcd-prefix"), earlierRevisions: record.restoringRevisions)
-        let caveats = printPreview(run)
+        let gapWarnings = try await requireLatestDeletions()
+        if !isJSON || !(flags.bool("yes") || flags.bool("dry-run")) {
+            say(report.heading + report.objects())
+        } else {
+            say([reader.coverage])
+        }
+        say(report.warnings + gapWarnings + report.doubts(at: revision).map { "Warning: " + $0 })
+        caveats = report.caveats
         defer { if isJSON { for item in run.plan.items { console.line(item.json(caveat: caveats[item.key]).line) } } }
         if flags.bool("dry-run") { return }
-        if run.plan.items.contains(where: \.verdict.isWrite) {
-            guard flags.bool("yes") || console.confirms("Undelete?") else {
-                throw CommandError(lines: "\nNothing was written. To undelete, answer y or add --yes.")
-            }
-            if saved == nil { saved = try await record.save(as: subject, beginning: deletion.root.change) }
-            console.errorLine("If this is interrupted, finish it with the same credentials and: \(commandLine)")
-            try await run.write(warn: console.errorLine)
+
+        guard try await confirmNewWrites() else {
+            throw CommandError(lines: "\nNothing was written. To undelete, answer y or add --yes.")
         }
-        var latest = record
+        let neighbours = accident.neighbours.keys
         // Even without writes, because an interrupted run may have made them a moment ago.
-        if !run.state.written.isEmpty || run.plan.missing.isEmpty {
-            let wait = max(flags.duration("wait"), 0)
-            say("Written: \(run.state.written.count). Checking for \(wait / 1_000_000_000) s that Kubernetes keeps the objects.")
-            try await run.watch(for: .nanoseconds(wait))
-            latest = try await rereadRecord() ?? record
-            if let later = latest.deletion, !later.keys.isSubset(of: deletion.keys) {
-                try await run.refresh(
-                    replacingPlan: UndeletePlan(later, before: latest.before, isForced: flags.bool("force")))
-            }
+        if !offered.isEmpty || run.plan.missing.isEmpty { try await writeAndCheck() }
+
+        say(
+            run.plan.items.filter { offered.contains($0.key) && !$0.isMissing && $0.verdict != .present }.map {
+                $0.text(caveat: nil)
+            })
+        if !accident.neighbours.keys.isSubset(of: neighbours) { say(report.neighbours) }
+        say(report.takeBack)
+        let failures = report.failures
+        if let saved, !run.plan.missing.isEmpty || !saved.remove() {
+            console.errorLine("The old values stay in \(saved.path). Remove it when you are done.")
+        } else {
+            saved = nil
         }
-        try requireComplete(run.plan)
-        if let saved, !saved.remove() { console.errorLine("The old values stay in \(saved.path). Remove it.") }
-        let (back, doubts) = (run.plan.items.count { $0.verdict == .present }, latest.doubts(at: revision))
+        guard failures.isEmpty else {
+            throw CommandError(v3: failures.joined(separator: "\n") + " " + commandLine(for: accident.deletions))
+        }
+        // A source that grows must have seen all that preceded the writes.
+        let firstWrite = reader.files?.isDirectory == false ? nil : run.revisions.first
+        let doubts = report.doubts(at: firstWrite.map { $0 - 1 } ?? revision)
         guard doubts.isEmpty else {
-            throw CommandError(v3: (["\(back) back, but that may not be all:"] + doubts).joined(separator: "\n"))
+            throw CommandError(v3: (["\(run.plan.summary), but that may not be all:"] + doubts).joined(separator: "\n"))
         }
-        for item in run.plan.items where item.verdict != .present && run.state.written.contains(item.key) {
-            say(item.text(caveat: nil))
-        }
-        say("Done: \(back) back, and still there.")
+        say([report.success])
     }
 
-    /// The deletion may have been under way during the preview. Returns nil if the history has lost it.
-    private func rereadRecord() async throws -> DeletionRecord? {
-        let index = deletion.root.change.index
-        let later = try await DeletionReader(invocation, target: cluster).record(of: record.root, until: index)
-        return later?.deletion?.root.change.index == index ? later : nil
+    /// Where the history has a gap, the objects may have had successors, such as a Secret with a new password.
+    ///
+    /// - Returns: Warnings, if the user has named the deletions and the cluster cannot tell.
+    private func requireLatestDeletions() async throws -> [String] {
+        var warnings: [String] = []
+        let absent = run.plan.items.filter { $0.verdict == .restore }
+        for gap in reader.gaps(upTo: flags.bool("other-cluster") ? 0 : revision) where !absent.isEmpty {
+            let earlier = accident.deletions.filter { $0.root.change.index <= gap.start.index }
+            guard !earlier.isEmpty else { continue }
+            let lack = "the history lacks the changes after \(gap.start.text) and up to revision \(gap.end)"
+            let probed = absent.filter {
+                $0.change.index <= gap.start.index && ($0.key == reader.selection.object || $0.key.resource == "secrets")
+            }
+            let successors = await cluster.created(among: probed.map(\.change.key), after: gap.start.revision, upTo: gap.end)
+            let isNamed = reader.isEndPinned && gap.start.index >= reader.selection.upTo
+            var remedy = commandLine(for: earlier)
+            if let key = successors?.first, !(isNamed && flags.bool("force")) {
+                remedy =
+                    "\(KeyFormat.format(key)) was created again in that time. To bring back the older one, add --force to: "
+                    + remedy
+            } else if isNamed || successors != nil && reader.selection.object != nil {
+                if successors == nil {
+                    warnings.append("Warning: \(lack). If an object was replaced then, its older version returns.")
+                }
+                continue
+            } else {
+                remedy = "If you mean these, run: " + remedy
+            }
+            let lines = [
+                "\(lack), so the deletion that you mean may be a later one. Nothing was written.", reader.coverage,
+                "Before that point, it has:",
+            ]
+            let advice = ["For a later deletion, give a --source that has it, or a backup from just before it.", remedy]
+            throw CommandError(v3: (lines + earlier.lines + advice).joined(separator: "\n"))
+        }
+        return warnings
     }
 
-    private func say(_ text: String) { isJSON ? console.errorLine(text) : console.line(text) }
-
-    /// Returns the caveats. They and the objects that are left alone come last, where a long list does not hide them.
-    private func printPreview(_ run: UndeleteRun) -> [ObjectKey: String] {
-        let items = run.plan.order.positions.map { run.plan.items[$0] }.filter { $0.verdict != .present }
-        let writes = items.filter(\.verdict.isWrite)
-        let caveats = Dictionary(
-            uniqueKeysWithValues: writes.compactMap { item in run.state.caveat(for: item).map { (item.key, $0) } })
-        if !isJSON || !(flags.bool("yes") || flags.bool("dry-run")) {
-            say("Undoing: " + deletion.text)
-            let (plain, doubtful) = (writes.filter { caveats[$0.key] == nil }, writes.filter { caveats[$0.key] != nil })
-            for item in plain + doubtful + items.filter({ !$0.verdict.isWrite }) { say(item.text(caveat: caveats[item.key])) }
+    /// Asks about the writes that no question has covered, and saves their old values. Returns false if the user declines.
+    private func confirmNewWrites() async throws -> Bool {
+        let wanted = run.plan.items.filter(\.verdict.isPending).map(\.key) + run.repairs.flatMap(\.key.containers)
+        let new = Set(wanted).subtracting(offered)
+        guard !new.isEmpty else { return true }
+        if !offered.isEmpty {
             say(
-                "Preview: \(writes.count) to write, \(run.plan.items.count - items.count) already back, \(items.count - writes.count) left alone."
-            )
+                ["The accident went on, and took \(new.countsText) more:"]
+                    + report.objects(except: Set(run.plan.items.map(\.key)).subtracting(new)))
+            caveats.merge(report.caveats) { first, _ in first }
         }
-        printWarnings()
-        return caveats
+        offered.formUnion(new)
+        guard flags.bool("yes") || console.confirms("Undelete?") else { return false }
+        run.confirmed.formUnion(new)
+        let previous = saved
+        saved = try await RevertPlan.save(accident, as: subject)
+        console.errorLine(
+            "If this is interrupted, finish it with the same credentials and: \(commandLine(for: accident.deletions))")
+        _ = previous?.remove()
+        return true
     }
 
-    private func printWarnings() {
-        let likely = Set(deletion.likelyMembers(among: record.encrypted))
-        for key in deletion.suspects(among: record.encrypted) where !likely.contains(key) {
-            say(
-                "Warning: \(key.argumentText) is left alone. It is encrypted, so nothing tells whether this deletion affected it."
-            )
-        }
-        for key in deletion.suspects(among: record.transient.filter { deletion.mayBeRunning(at: $0.last.time) }) {
-            say("Warning: \(key.argumentText) was created and deleted during this deletion. If you need it, undelete it by name.")
-        }
-        for doubt in record.doubts(at: revision) { say("Warning: " + doubt) }
-        if record.hasLaterGap {
-            say("Warning: the history lacks some later changes, so what was deleted then is unknown.")
-        } else if let end = record.end, end.revision < revision {
-            say(
-                "The source ends at \(end.text), and the cluster is at revision \(revision). What was deleted in between is unknown."
-            )
+    /// Follows the accident to its end, writes, and returns when the outcome is known.
+    private func writeAndCheck() async throws {
+        let wait = Duration.nanoseconds(max(flags.duration("wait"), 0))
+        let start = ContinuousClock.now
+        var now: Duration { .now - start }
+        var schedule = UndeleteSchedule(wait: wait)
+        if accident.deletions.areRecent { schedule.noteDeletion(at: now) }
+        var (writeCount, lastWaiting) = (0, [ObjectKey]())
+        while true {
+            if try await run.stopAccident() { schedule.noteRescue(at: now) }
+            // Once the deletions have paused, one elsewhere is more likely deliberate than a part of the accident.
+            if writeCount > 0 || !schedule.followsBurst(at: now) { reader.selection.confine(to: accident.deletions) }
+            if !schedule.followsBurst(at: now) { reader.selection.followsBurst = false }
+            if try await follow() { schedule.noteDeletion(at: now) }
+
+            if schedule.mayWrite(at: now) {
+                _ = try await confirmNewWrites()
+                try await run.write()
+                if run.revisions.count > writeCount {
+                    if writeCount == 0 {
+                        say([
+                            "Written: \(run.state.written.count). Checking for \(wait.components.seconds) s that Kubernetes keeps the objects."
+                        ])
+                    }
+                    writeCount = run.revisions.count
+                    schedule.noteWrite(at: now)
+                    try? await reader.catchUp(with: run.revisions[0] - 1)
+                    continue
+                }
+                if run.plan.missing.contains(where: { $0.verdict == .deletedAgain && run.state.written.contains($0.key) }) {
+                    return
+                }
+                let shortfalls = run.shortfalls.filter { !$0.hasFailed }
+                let stopping = run.plan.items.filter { $0.verdict == .stopping }.map(\.key)
+                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(stopping.count, +), at: now), !isFollowing {
+                    return
+                }
+                let waiting = shortfalls.map(\.key) + stopping
+                if !waiting.isEmpty, waiting != lastWaiting { say(["Waiting for the Pods of \(waiting.countsText)."]) }
+                lastWaiting = waiting
+            }
+            try await Task.sleep(for: .seconds(1))
         }
     }
 
-    private func requireComplete(_ plan: UndeletePlan) throws(CommandError) {
-        let missing = plan.missing
-        guard !missing.isEmpty else { return }
-        let lines =
-            ["\(missing.count) of \(plan.items.count) objects are not back, or did not stay:"]
-            + missing.map { $0.text(caveat: nil) }
-        var advice = "Remove the cause, then run: "
-        if missing.contains(where: { $0.verdict == .deletedAgain }) {
-            advice = "If Kubernetes deleted them again, restart kube-controller-manager, and add --force to: "
-        } else if missing.contains(where: { $0.verdict == .namespaceReplaced }) {
-            advice = "If the users of the new namespace may have these objects, add --force to: "
-        } else if missing.allSatisfy(\.verdict.isWrite) {
-            advice = "The deletion may have been under way. To write the rest, run: "
-        }
-        let file = saved.map { ["The old values stay in \($0.path). Remove it when you are done."] } ?? []
-        throw CommandError(v3: (lines + file + [advice + commandLine]).joined(separator: "\n"))
+    /// Reads the history and the cluster again. Returns whether the accident has taken more objects.
+    private func follow() async throws -> Bool {
+        let earlier = accident
+        accident = await reader.follow(earlier)
+        if accident.isUnchanged(since: earlier) { try await run.refresh() } else { try await run.update(accident) }
+        guard accident.objectCount > earlier.objectCount else { return false }
+        if !run.plan.urgentKeys.isEmpty { _ = try await confirmNewWrites() }
+        return true
     }
 
-    /// The command that undoes the same deletion, even after a later one.
-    private var commandLine: String {
-        var words = ["etclitectl", "kube", "undelete"] + record.root.arguments
-        words += [
-            "--endpoints", cluster.client.endpoints.map(\.text).joined(separator: ","), "--until",
-            "\(deletion.root.change.index)",
-        ]
-        for name in ["source", "timeline", "etcd-prefix"] where flags.given.contains(name) {
-            words += ["--" + name, flags.string(name)]
-        }
-        words += ["force", "other-cluster"].filter(flags.bool).map { "--" + $0 }
-        if let saved { words += ["--plan", saved.path] }
-        return SafeText.escaped(words.map(SafeText.shellQuoted).joined(separator: " ").utf8)
+    private func say(_ lines: [String]) { for line in lines { isJSON ? console.errorLine(line) : console.line(line) } }
+
+    /// The command that undoes the same deletions, even after later ones.
+    private func commandLine(for deletions: [Deletion]) -> String {
+        var words = reader.selection.object.map { $0.arguments + deletions.arguments.suffix(2) } ?? deletions.arguments
+        words += ["force", "assume-readable", "other-cluster"].filter(flags.bool).map { "--" + $0 }
+        if isFollowing, deletions.count == accident.deletions.count { words.append("--follow") }
+        if let saved, saved.header.index == deletions.last?.root.change.index { words += ["--plan", saved.path] }
+        return reader.undeleteCommand(words)
     }
 }
 
-/// The writes of an undelete can push the deletion out of the history, so the record is saved first, one change to a page.
-extension DeletionRecord {
-    fileprivate func save(as subject: RevertPlan.Subject, beginning first: KeyChange) async throws -> RevertPlan {
-        let start = Inspect.Position(
-            HistoryPosition(index: first.index, time: first.time, revision: first.revision, keysIndex: 0))
-        let header = RevertPlan.Header(
-            subject: subject, to: start, until: start, index: first.index, expirations: [:], hasAllDirectories: true)
-        return try await RevertPlan.save(header) { write in
-            for change in changes { try write(RevertPage(undone: [KeyDifference(before: change.before, last: change)])) }
+/// The writes of an undelete can push the accident out of the history, so it is saved first, one change to a page.
+extension RevertPlan {
+    fileprivate static func save(_ accident: Accident, as subject: Subject) async throws -> RevertPlan {
+        func position(_ index: UInt64) -> Inspect.Position {
+            Inspect.Position(HistoryPosition(index: index, time: 0, revision: 0, keysIndex: 0))
+        }
+        let indexes = accident.deletions.map(\.root.change.index)
+        let end = indexes[indexes.count - 1]
+        let header = Header(
+            subject: subject, to: position(max(indexes[0], 1) - 1), until: position(end), index: end, expirations: [:],
+            hasAllDirectories: true)
+        return try await save(header) { write in
+            for change in accident.changes.sorted(by: { $0.index < $1.index }) {
+                try write(RevertPage(undone: [KeyDifference(before: change.before, last: change)]))
+            }
         }
     }
 
-    fileprivate init(of root: ObjectKey, prefix: String, from plan: RevertPlan) async throws {
-        self.init(of: root, prefix: prefix)
-        hasLaterGap = true
-        try await plan.visitPages(in: .v3) { page in
+    fileprivate func changes() async throws -> [KeyChange] {
+        var changes: [KeyChange] = []
+        try await visitPages(in: .v3) { page in
             for var difference in page.undone {
                 difference.last.before = difference.before
-                add(difference.last)
+                changes.append(difference.last)
             }
         }
+        return changes
     }
 }

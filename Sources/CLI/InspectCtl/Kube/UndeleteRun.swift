@@ -1,107 +1,189 @@
+import Ctl
+import FoundationEssentials
+import GoCompat
 import History
 import Kubernetes
+import Presentation
 import StorageFiles
 
-/// Compares the plan of an undelete with the cluster, and writes it with the planner and the guarded writer of `revert`.
-struct UndeleteRun {
-    /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, and a controller that is emptying a
-    /// rescued namespace must finish its pass. Neither shows in the store.
-    private static let containerPause = Duration.seconds(5)
-    /// For the controllers to notice the restored objects.
-    private static let ownerPause = Duration.seconds(3)
+/// Compares the plan of an undelete with the cluster, and writes it with the guarded writer of `revert`.
+final class UndeleteRun {
+    /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, which does not show in the store.
+    private static let definitionPause = Duration.seconds(5)
+    /// For the garbage collector to notice the restored objects.
+    private static let wavePause = Duration.seconds(3)
     /// A terminating object changes often, so its guard may fail a few times.
     private static let maxAttempts = 5
 
     private(set) var plan: UndeletePlan
+    private(set) var workloads: WorkloadCheck
     private(set) var state = ClusterState()
+    /// The objects that the user has agreed to write or repair.
+    var confirmed: Set<ObjectKey> = []
+
     private let cluster: TargetCluster
     private let prefix: String
+    private let options: UndeletePlan.Options
+    private let console: Console
+    private var writer: V3RevertWriter
+    private var woken: Set<ObjectKey> = []
 
-    init(_ plan: UndeletePlan, _ cluster: TargetCluster, prefix: String, earlierRevisions: Set<Int64>) async throws {
-        (self.plan, self.cluster, self.prefix) = (plan, cluster, prefix)
-        state.ownRevisions = earlierRevisions
+    /// Those of this run's writes.
+    var revisions: [Int64] { writer.revisions }
+    var shortfalls: [WorkloadCheck.Shortfall] { workloads.shortfalls(of: plan, in: state) }
+    var repairs: [WorkloadCheck.Repair] { workloads.repairs(of: plan, in: state).filter { !woken.contains($0.key) } }
+
+    init(_ accident: Accident, from log: DeletionLog, _ cluster: TargetCluster, options: UndeletePlan.Options, console: Console)
+        async throws
+    {
+        self.cluster = cluster
+        self.options = options
+        self.console = console
+        prefix = log.prefix
+        writer = cluster.makeWriter()
+        plan = UndeletePlan(accident, options: options)
+        workloads = WorkloadCheck(accident, plan)
+        state.ownRevisions = log.restoringRevisions
+        try await survey()
+    }
+
+    /// Plans again for an accident that has grown.
+    func update(_ accident: Accident) async throws {
+        plan = UndeletePlan(accident, options: options)
+        workloads = WorkloadCheck(accident, plan)
+        try await survey()
+    }
+
+    // MARK: Reading
+
+    /// Reads what rarely changes, the kinds of owners and the storage formats, and then the objects.
+    private func survey() async throws {
         let groups = Set(plan.outsideOwners.map(\.owner.group).filter { $0.contains(".") })
-        var crds: [[UInt8]] = []
+        var crds: [ObjectKey] = []
         if !groups.isEmpty {
-            try await cluster.visitKeys(KeySelection(.v3, prefix: ObjectKey(crd: "").bytes(prefix: prefix)), withValues: false) {
-                key, _ in
-                if groups.contains(where: { key.reversed().starts(with: ".\($0)".utf8.reversed()) }) { crds.append(key) }
+            try await cluster.visitKeys(selection(ObjectKey(crd: "")), withValues: false) { bytes, _ in
+                if let key = ObjectKey(bytes, prefix: prefix), groups.contains(where: { key.name.hasSuffix(".\($0)") }) {
+                    crds.append(key)
+                }
             }
         }
-        for crd in try await cluster.states(of: crds).values { state.addCRD(crd.value) }
+        for (key, crd) in try await states(of: crds) { state.addCRD(StoredObject(key, crd)) }
+
+        for targets in Dictionary(grouping: plan.items.map(\.target), by: \.key.qualifiedResource).values {
+            let all = selection(ObjectKey(group: targets[0].key.group, resource: targets[0].key.resource, name: ""))
+            var remaining: KeySelection? = all
+            do {
+                // The first object usually has the format.
+                while let keys = remaining, !targets.allSatisfy(state.hasFormat) {
+                    let page = try await cluster.page(of: keys, limit: keys == all ? 1 : 500)
+                    for (bytes, found) in page.found {
+                        if let key = ObjectKey(bytes, prefix: prefix) { state.addFormat(key, found) }
+                    }
+                    remaining = page.next.map(all.resuming)
+                }
+            } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {
+                // The history is then filtered too, which the command reports.
+            }
+        }
         try await refresh()
     }
 
-    /// Reads the cluster again.
-    mutating func refresh(replacingPlan newer: UndeletePlan? = nil) async throws {
-        plan = newer ?? plan
-        let keys = state.keysToRead(for: plan).map { (object: $0, bytes: $0.bytes(prefix: prefix)) }
-        let found = try await cluster.states(of: keys.map(\.bytes))
-        state.states = Dictionary(uniqueKeysWithValues: keys.compactMap { key in found[key.bytes].map { (key.object, $0) } })
-        if plan.items.contains(where: { $0.key.qualifiedResource == "services" && state.states[$0.key] == nil }) {
-            let services = KeySelection(.v3, prefix: ObjectKey(resource: "services", name: "").bytes(prefix: prefix))
-            try await cluster.visitKeys(services) { key, service in
-                if let key = ObjectKey(key, prefix: prefix) { state.addService(key, service.value) }
+    /// Reads the objects again, and sets the verdicts.
+    func refresh() async throws {
+        let keys = state.keysToRead(for: plan)
+        var found = try await states(of: Array(keys))
+        func list(_ directories: Set<ObjectKey>) async throws {
+            for directory in directories {
+                try await cluster.visitKeys(selection(directory)) { bytes, state in
+                    if let key = ObjectKey(bytes, prefix: prefix) { found[key] = state }
+                }
             }
         }
+        // Pods that the user may not read count as missing.
+        do { try await list(workloads.directoriesToRead) } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {}
+        try await list(plan.rivalPrefixes { found[$0] == nil })
+        state.update(found)
+        found.merge(try await states(of: Array(state.keysToRead(for: plan).subtracting(keys)))) { $1 }
+        state.update(found)
         plan.compare(with: state)
     }
 
-    /// Writes the objects that the plan has as writes now, as far as they still are when their turn comes.
-    mutating func write(warn: (String) -> Void) async throws {
-        let confirmed = plan.items.map(\.verdict.isWrite)
-        // A terminating owner cannot wait, because the garbage collector is at work on it.
-        let isDelayed = plan.items.map { $0.isDelayed && $0.verdict == .restore }
-        var (writer, needsPause) = (cluster.makeWriter(), false)
-        for stage in plan.order.stages where stage.joined().contains(where: { confirmed[$0] }) {
-            if needsPause { try await Task.sleep(for: Self.containerPause) }
-            let items = try await writeStage(
-                stage.map { $0.filter { confirmed[$0] && !isDelayed[$0] } }, addsOwners: false, &writer, warn: warn)
-            Failpoint.hit("undelete.after-stage")
-            needsPause = items.contains { $0.key.isCRD || $0.key.isNamespace && $0.verdict == .rescue }
-        }
-        let deferred = plan.order.positions.filter { confirmed[$0] && plan.items[$0].defersOwners }
-        let delayed = plan.order.positions.filter { isDelayed[$0] }
-        guard !deferred.isEmpty || !delayed.isEmpty else { return }
-        try await Task.sleep(for: Self.ownerPause)
-        _ = try await writeStage(delayed.map { [$0] }, addsOwners: false, &writer, warn: warn)
-        _ = try await writeStage(deferred.map { [$0] }, addsOwners: true, &writer, warn: warn)
+    private func selection(_ directory: ObjectKey) -> KeySelection { KeySelection(.v3, prefix: directory.bytes(prefix: prefix)) }
+
+    private func states(of keys: [ObjectKey]) async throws -> [ObjectKey: KeyState] {
+        let bytes = keys.map { $0.bytes(prefix: prefix) }
+        let found = try await cluster.states(of: bytes)
+        return Dictionary(uniqueKeysWithValues: zip(keys, bytes).compactMap { key, bytes in found[bytes].map { (key, $0) } })
     }
 
-    /// Returns the objects that it has tried to write.
-    private mutating func writeStage(
-        _ stage: [WriteOrder.Family], addsOwners: Bool, _ writer: inout V3RevertWriter, warn: (String) -> Void
-    )
-        async throws -> [UndeletePlan.Item]
+    // MARK: Writing
+
+    /// Makes only the urgent writes. Returns whether there were any.
+    func stopAccident() async throws -> Bool {
+        let urgent = plan.urgentKeys
+        let written = try await write(plan.order.stages.flatMap { $0 }) { urgent.contains(plan.items[$0].key) }
+        state.provisional.formUnion(written.filter { !$0.isContainer })
+        state.written.subtract(state.provisional)
+        return !written.isEmpty
+    }
+
+    /// Makes all confirmed writes that are possible now.
+    func write() async throws {
+        let waves = plan.waves
+        // Helm may be waiting for a hook, and remove the release afterwards.
+        let releases = plan.items.filter {
+            $0.key.isHelmRelease && ($0.verdict == .rescue || $0.verdict == .present && state.provisional.contains($0.key))
+        }
+        for wave in 0...(waves.max() ?? 0) {
+            var pause = wave == 0 ? .zero : Self.wavePause
+            for stage in plan.order.stages {
+                let written = try await write(stage, after: pause) { waves[$0] == wave && !plan.items[$0].awaitsOwners }
+                if !written.isEmpty { pause = written.contains(where: \.isCRD) ? Self.definitionPause : .zero }
+            }
+        }
+        _ = try await write(plan.items.indices.map { [$0] }, after: Self.wavePause) { plan.items[$0].awaitsOwners }
+        state.written.formUnion(state.provisional)
+        state.provisional = Set(releases.map(\.key))
+        state.written.subtract(state.provisional)
+        for repair in repairs where repair.key.containers.allSatisfy(confirmed.contains) { try await apply(repair) }
+    }
+
+    /// Returns the keys that it has written. The verdicts are current afterwards.
+    private func write(_ families: [WriteOrder.Family], after pause: Duration = .zero, where isIncluded: (Int) -> Bool)
+        async throws -> Set<ObjectKey>
     {
-        var tried: [UndeletePlan.Item] = []
-        for _ in 0..<Self.maxAttempts {
-            try await refresh()
-            let families = stage.map { $0.map { plan.items[$0] }.filter { $0.verdict.isWrite && $0.awaitsOwners == addsOwners } }
-            tried += families.joined()
-            let outcomes = try await write(families, &writer)
-            state.written.formUnion(outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) })
-            state.ownRevisions.formUnion(writer.revisions)
-            for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) { warn(step.text) }
-            if !outcomes.contains(where: { $0.status == .conflict }) { break }
-        }
-        return tried
-    }
-
-    /// Ends a transaction early rather than within a family.
-    private func write(_ families: [[UndeletePlan.Item]], _ writer: inout V3RevertWriter) async throws -> [RevertStep] {
-        let leases = try await writer.liveLeases(among: Set(families.joined().map(\.target.lease)).subtracting([0]))
-        var planner = RevertPlanner(RevertPlanner.Options(lastOverwritableIndex: 0))
-        var (outcomes, pending) = ([RevertStep](), [RevertStep]())
-        for family in families {
-            var steps: [RevertStep] = []
-            for item in family {
-                var undone = KeyDifference(before: item.next(after: state.states[item.key]), last: item.change)
-                undone.last.after = state.states[item.key]
-                for step in planner.add(undone, later: nil, liveLeases: leases, now: 0) {
-                    if step.status == .planned { steps.append(step) } else { outcomes.append(step) }
+        var written: Set<ObjectKey> = []
+        func steps() -> [[RevertStep]] {
+            let items = families.map {
+                $0.filter(isIncluded).map { plan.items[$0] }.filter {
+                    $0.verdict.isWrite && confirmed.contains($0.key) && !written.contains($0.key)
                 }
             }
+            return items.filter { !$0.isEmpty }.map { family in
+                family.map { item in
+                    let current = state.objects[item.key]?.state
+                    return RevertStep(key: item.change.key, current: current, target: item.next(after: current))
+                }
+            }
+        }
+        guard !steps().isEmpty else { return [] }
+        try await Task.sleep(for: pause)
+        try await refresh()
+        for _ in 0..<Self.maxAttempts where !steps().isEmpty {
+            written.formUnion(try await commit(steps()))
+            state.written.formUnion(written)
+            try await refresh()
+        }
+        Failpoint.hit("undelete.after-stage")
+        return written
+    }
+
+    /// Ends a transaction early rather than within a family. Returns the keys that it has written.
+    @discardableResult
+    private func commit(_ families: [[RevertStep]]) async throws -> [ObjectKey] {
+        var outcomes: [RevertStep] = []
+        var pending: [RevertStep] = []
+        for steps in families {
             if !TransactionBatcher.fitsDefaultLimits(pending + steps) {
                 try await writer.finish { outcomes.append($0) }
                 pending = []
@@ -110,18 +192,31 @@ struct UndeleteRun {
             for step in steps { try await writer.write(step) { outcomes.append($0) } }
         }
         try await writer.finish { outcomes.append($0) }
-        return outcomes
+        state.ownRevisions.formUnion(writer.revisions)
+        for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) {
+            console.errorLine(step.text)
+            if let key = ObjectKey(step.key, prefix: prefix) { confirmed.remove(key) }
+        }
+        return outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) }
     }
 
-    /// Returns after `duration`, or earlier once a written object has been deleted again.
-    mutating func watch(for duration: Duration) async throws {
-        let deadline = ContinuousClock.now + duration
-        var isLast = false
-        while !isLast {
-            let next = min(deadline, .now + .seconds(5))
-            try await Task.sleep(until: next)
-            try await refresh()
-            isLast = next == deadline || plan.missing.contains { state.written.contains($0.key) }
+    private func apply(_ repair: WorkloadCheck.Repair) async throws {
+        switch repair {
+        case .reset(let job, let target):
+            state.written.formUnion(
+                try await commit([[RevertStep(key: job.key.bytes(prefix: prefix), current: job.state, target: target)]]))
+        case .wake(let controller, let count):
+            let pods = (0..<count).map { _ in WorkloadCheck.placeholder(for: controller, uid: UUID().uuidString.lowercased()) }
+            // The lease removes them, even if this process is killed.
+            let lease = try await cluster.client.call(.leaseGrant, .with { $0.ttl = 30 }).id
+            let steps = pods.map {
+                RevertStep(
+                    key: $0.key.bytes(prefix: prefix),
+                    target: KeyState(value: Array($0.tree.line.utf8), created: 0, modified: 0, lease: lease))
+            }
+            try await commit([steps])
+            _ = try await cluster.client.call(.leaseRevoke, .with { $0.id = lease })
+            woken.insert(controller.key)
         }
     }
 }

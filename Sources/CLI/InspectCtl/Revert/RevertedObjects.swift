@@ -38,7 +38,7 @@ struct RevertedObjects {
 
     /// Names the objects that will be terminating after the revert: those that it writes, and their namespaces and CRDs.
     func terminationWarning(in cluster: TargetCluster) async throws -> String? {
-        var keys = zip(steps, nodes).filter { $1.isTerminating }.map(\.0.key)
+        var keys = zip(steps, nodes).filter { $1.metadata?.deletionTimestamp != nil }.map(\.0.key)
         let containers = Set(nodes.flatMap(\.key.containers)).subtracting(nodes.map(\.key)).map { $0.bytes(prefix: prefix) }
         do {
             keys += try await cluster.states(of: containers).filter { ObjectMetadata($1.value)?.deletionTimestamp != nil }.keys

@@ -21,17 +21,95 @@ package struct ObjectNode: Equatable, Sendable {
         }
     }
 
-    package var owners: [ObjectMetadata.Owner] { metadata?.owners ?? [] }
-    package var isTerminating: Bool { metadata?.deletionTimestamp != nil }
+    /// Includes the ServiceAccount of a token Secret, which an annotation names.
+    package var owners: [ObjectMetadata.Owner] {
+        guard let metadata else { return [] }
+        guard metadata.owners.isEmpty, metadata.isSecret, let uid = metadata.annotations["kubernetes.io/service-account.uid"],
+            let name = metadata.annotations["kubernetes.io/service-account.name"]
+        else { return metadata.owners }
+        return [ObjectMetadata.Owner(apiVersion: "v1", kind: "ServiceAccount", name: name, uid: uid)]
+    }
+    /// Helm marks a release with a label, and upgrades none that has it.
+    package var isTerminating: Bool {
+        metadata?.deletionTimestamp != nil || key.isHelmRelease && metadata?.labels["status"]?.hasPrefix("uninstall") == true
+    }
+
+    /// Whether Kubernetes makes an equivalent from other objects. The old one would have a stale status and addresses.
+    package var isDerived: Bool {
+        let makers: [String]
+        switch key.qualifiedResource {
+        case "pods": makers = ["ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController", "Node"]
+        case "endpointslices": makers = ["Service", "Endpoints"]
+        case "apiservices.apiregistration.k8s.io": return metadata?.labels["kube-aggregator.kubernetes.io/automanaged"] != nil
+        default: return key.qualifiedResource == "ipaddresses" && service != nil
+        }
+        return owners.contains { $0.isBuiltIn && makers.contains($0.kind) }
+    }
+
+    /// Whether controllers delete such an object in their ordinary work.
+    func isDisposable(_ object: @autoclosure () -> JSONValue) -> Bool {
+        if isDerived || owners.contains(where: { $0.kind == "Pod" }) { return true }
+        switch key.qualifiedResource {
+        case "certificatesigningrequests", "csistoragecapacities", "resourceslices", "volumeattachments": return true
+        case "replicasets", "controllerrevisions": return !owners.isEmpty
+        case "pods", "jobs": return !owners.isEmpty || isSpentTask(object())
+        case "persistentvolumes":
+            return object().member("status", "phase")?.scalarText == "Released" && Volume(object()).deletesStorage
+        default: return false
+        }
+    }
+
+    /// A Pod or Job of a manifest is not spent, because the next deployment would run it again if it were absent.
+    private func isSpentTask(_ tree: JSONValue) -> Bool {
+        func isMarked(_ names: String...) -> Bool {
+            names.contains { tree.member("metadata", "annotations", $0) != nil || metadata?.labels[$0] != nil }
+        }
+        let isFinished = RunState(key, tree).isFinished
+        if isMarked("helm.sh/hook", "argocd.argoproj.io/hook")
+            || isFinished && tree.member("spec", "ttlSecondsAfterFinished") != nil
+        {
+            return true
+        }
+        let isDeclared = isMarked(
+            "kubectl.kubernetes.io/last-applied-configuration", "meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id",
+            "kustomize.toolkit.fluxcd.io/name")
+        return !isDeclared && (isFinished || tree.member("spec", "restartPolicy")?.scalarText == "Never")
+    }
+
+    /// The qualified name of the Helm release that installed the object, without a version.
+    var helmRelease: String? {
+        guard let name = metadata?.annotations["meta.helm.sh/release-name"],
+            let namespace = metadata?.annotations["meta.helm.sh/release-namespace"]
+        else { return nil }
+        return "\(namespace)/sh.helm.release.v1.\(name).v"
+    }
 }
 
 extension ObjectKey {
     package var isContainer: Bool { isNamespace || isCRD }
 
+    var isCustom: Bool { !["", "apiextensions.k8s.io", "apiregistration.k8s.io"].contains(group) }
+
+    /// Whether the object holds data that its owner would replace with something else, such as a new password or an empty volume.
+    var holdsData: Bool { ["secrets", "configmaps", "persistentvolumeclaims"].contains(qualifiedResource) }
+
+    /// Splits one version of a Helm release, such as `sh.helm.release.v1.shop.v3`, before its number.
+    var helmVersion: (release: ObjectKey, number: Int)? {
+        guard name.hasPrefix("sh.helm.release.v1."), holdsData else { return nil }
+        let stem = name.dropLast(name.reversed().prefix(while: \.isNumber).count)
+        return Int32(name.dropFirst(stem.count)).map {
+            (ObjectKey(resource: resource, namespace: namespace, name: String(stem)), Int($0))
+        }
+    }
+
+    package var isHelmRelease: Bool { helmVersion != nil }
+
+    /// The namespace that the object is in, or is.
+    var home: String { isNamespace ? name : namespace }
+
     /// The object's namespace and its CRD, as far as it has them.
     package var containers: [ObjectKey] {
-        let isCustom = !["", "apiextensions.k8s.io", "apiregistration.k8s.io"].contains(group)
-        return (namespace.isEmpty ? [] : [ObjectKey(resource: "namespaces", name: namespace)])
+        (namespace.isEmpty ? [] : [ObjectKey(resource: "namespaces", name: namespace)])
             + (isCustom ? [ObjectKey(crd: qualifiedResource)] : [])
     }
 
@@ -41,6 +119,18 @@ extension ObjectKey {
     package var isNamespaceDefault: Bool {
         group.isEmpty
             && ((resource, name) == ("serviceaccounts", "default") || (resource, name) == ("configmaps", "kube-root-ca.crt"))
+    }
+}
+
+extension ObjectMetadata.Owner {
+    /// Empty for the core group.
+    package var group: String { apiVersion.contains("/") ? String(apiVersion.prefix { $0 != "/" }) : "" }
+
+    var isBuiltIn: Bool { ["", "apps", "batch"].contains(group) }
+
+    /// The key of an owner that `isBuiltIn`.
+    func builtInKey(in namespace: String) -> ObjectKey {
+        ObjectKey(resource: kind.lowercased() + (kind.hasSuffix("s") ? "" : "s"), namespace: namespace, name: name)
     }
 }
 

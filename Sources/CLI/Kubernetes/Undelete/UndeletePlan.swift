@@ -1,250 +1,403 @@
-import GoCompat
 import History
 
-/// Decides for each object of a deletion whether it is written back.
+/// Decides for each object of an accident whether it is written back.
 package struct UndeletePlan {
+    package struct Options: Sendable {
+        /// Whether to restore objects that came back and were deleted again, and into a new namespace.
+        package var isForced = false
+        /// Whether to restore objects in a format that kube-apiserver seems to have given up.
+        package var assumesReadable = false
+
+        package init() {}
+    }
+
     package enum Verdict: Equatable, Sendable {
         case restore
         /// The object is terminating, and gets its earlier state back.
         case rescue
         /// The object exists, and gets its owner reference back.
         case adopt
+        /// The Pod is terminating, which a kubelet never cancels. It is restored once it is gone.
+        case stopping
         /// The object is back.
         case present
+
         /// A controller has made an equivalent, or will.
         case regenerated
+        /// The object came back, and a controller has deleted it in its ordinary work.
+        case cleanedUp
+        /// The object was created after its deletion began.
+        case transient
+        /// The object survived without its owner reference, and has changed since.
+        case staysOrphaned
+        /// Kubernetes would delete the object again. The text is the kind and the name of an owner.
+        case needsOwner(String)
+
         /// Another object has taken its name.
         case replaced
         case deletedAgain
-        /// The object survived without its owner reference, and has changed since.
-        case staysOrphaned
+        /// The history has a later state of this name, but not its deletion.
+        case superseded
+        /// The accident deleted two Secrets of this name, the other one at this log index.
+        case ambiguous(UInt64)
+        /// Helm would take this version for the latest one of a release that was installed again.
+        case reinstalled
         case needsContainer(ObjectKey)
-        /// Kubernetes would delete the object again. The text is the kind and the name of an owner.
-        case needsOwner(String)
-        /// Another Service has its cluster IP or node port.
         case addressTaken(String, by: ObjectKey)
-        /// The Pod is terminating, which a kubelet never cancels.
-        case stopping
+        /// No ServiceCIDR contains this cluster IP.
+        case addressOutOfRange(String)
         /// Kubernetes deletes a Pod whose node is gone.
         case needsNode(ObjectKey)
         /// Without this claim, Kubernetes would delete the volume and its storage.
         case needsClaim(ObjectKey)
         /// Another namespace has the name of its own, and may belong to someone else.
         case namespaceReplaced
+        /// kube-apiserver could not decode the object, for this reason.
+        case contradictsCRD(String)
+        /// The same, but judged by indirect evidence.
+        case unreadable(String)
 
         package var isWrite: Bool { self == .restore || self == .rescue || self == .adopt }
+        /// Whether the object is written now or later.
+        package var isPending: Bool { isWrite || self == .stopping }
     }
 
     package struct Item: Sendable {
-        package let node: ObjectNode
         /// The state to bring back.
-        package let target: KeyState
+        package let target: StoredObject
+        /// The change that removed the object, or its owner reference.
         package let change: KeyChange
-        package fileprivate(set) var verdict: Verdict
-        fileprivate let isOrphan: Bool
-        fileprivate let isRepeated: Bool
-        /// The node of a scheduled Pod.
-        let host: ObjectKey?
-        /// The warnings that follow from the history alone.
-        fileprivate(set) var caveats: [String] = []
-        /// Whether the object is written after a pause, once the controllers have noticed all others.
-        package fileprivate(set) var isDelayed = false
+        package fileprivate(set) var verdict = Verdict.restore
+        /// Nil for an object that only lost its owner reference.
+        let member: Accident.Member?
+        /// Whether the object is restored without its owner references, and gets them in a second write. See `waves`.
+        fileprivate var defersOwners = false
 
+        package var node: ObjectNode { target.node }
         package var key: ObjectKey { node.key }
-
-        /// Whether the object is restored without its owner references, and gets them in a second write.
-        ///
-        /// A garbage collector that notices a Pod before its ReplicaSet examines the ReplicaSet. It remembers the Deployment as
-        /// absent, and deletes the ReplicaSet, even if all three came in one transaction.
-        package fileprivate(set) var defersOwners = false
-
         package var awaitsOwners: Bool { defersOwners && verdict == .adopt }
+
+        /// Whether the object should be there, and is not.
+        package var isMissing: Bool {
+            switch verdict {
+            case .present, .regenerated, .cleanedUp, .transient, .staysOrphaned: false
+            // A dependent whose owner went in another deletion is no loss of this one.
+            case .needsOwner: member?.deletionStart.key == change.key
+            default: true
+            }
+        }
 
         /// The state that the next write gives the object.
         package func next(after current: KeyState?) -> KeyState {
             if awaitsOwners, var state = current {
-                state.value = OwnerReferences.replacing(in: state.value, from: target.value) ?? state.value
+                state.value = OwnerReferences.replacing(in: state.value, from: target.state.value) ?? state.value
                 return state
             }
-            var state = target
+            var state = target.state
             if defersOwners, verdict == .restore { state.value = OwnerReferences.replacing(in: state.value) ?? state.value }
             return state
         }
+
+        /// The last revision at which the object is known to have existed. A backup does not tell when it was deleted.
+        fileprivate var lastRevision: Int64 { change.time == 0 ? target.state.modified : change.revision }
+        fileprivate var isBack: Bool { verdict.isPending || verdict == .present }
     }
 
-    /// The first one is the object that the delete request named.
+    /// In the order of their creation. A Deployment that saw its new ReplicaSet before the old one would scale it up fully.
     package private(set) var items: [Item]
     package let order: WriteOrder
     private let index: ObjectIndex
-    private let isForced: Bool
+    private let options: Options
 
-    /// - Parameters:
-    ///   - before: The states just before the deletion began. Later ones may show the work of finalizers.
-    ///   - isForced: Whether to restore objects that came back and were deleted again, and into a new namespace.
-    package init(_ deletion: Deletion, before: [ObjectKey: KeyState], isForced: Bool = false) {
-        let early = deletion.earlyDependents
-        func item(_ key: ObjectKey, _ target: KeyState, _ change: KeyChange, isOrphan: Bool = false, isRepeated: Bool = false)
-            -> Item
-        {
-            let host =
-                key.qualifiedResource == "pods"
-                ? KubernetesObject(target.value)?.tree.member("spec", "nodeName")?.scalarText : nil
-            // In the first minute of a deletion, most changes are those of a status, which these two kinds do not have.
-            let isLate = Int128(change.time) - Int128(deletion.root.change.time) > 60_000_000_000
-            let isEdit = isLate || ["secrets", "configmaps"].contains(key.qualifiedResource)
-            var caveats = early.contains(key) ? ["it was deleted while its owner still existed, perhaps on purpose"] : []
-            if isEdit, change.before?.modified != target.modified {
-                caveats.append("it loses the changes made after the deletion began, which `kube history` shows")
+    package init(_ accident: Accident, options: Options = Options()) {
+        var items: [Item] = []
+        for (key, member) in accident.members {
+            guard let state = member.source?.before else { continue }
+            items.append(Item(target: StoredObject(key, state), change: member.removal.change, member: member))
+        }
+        for (key, change) in accident.orphans {
+            if let state = change.before { items.append(Item(target: StoredObject(key, state), change: change, member: nil)) }
+        }
+        items.sort {
+            ($0.target.state.created, $0.key.qualifiedName, $0.key.resource) < (
+                $1.target.state.created, $1.key.qualifiedName, $1.key.resource
+            )
+        }
+        let nodes = items.map(\.node)
+        order = WriteOrder(nodes)
+        index = ObjectIndex(nodes)
+        for (position, item) in items.enumerated() where item.key.holdsData && item.member != nil {
+            guard case .protobuf = StoredValue(item.target.state.value), item.node.metadata?.owners.isEmpty == false else {
+                continue
             }
-            return Item(
-                node: ObjectNode(key, value: target.value), target: target, change: change, verdict: .restore, isOrphan: isOrphan,
-                isRepeated: isRepeated, host: host.flatMap { $0.isEmpty ? nil : ObjectKey(resource: "nodes", name: $0) },
-                caveats: caveats)
+            items[position].defersOwners = index.owners(of: item.node).contains { !nodes[$0].owners.isEmpty }
         }
-        let removed = deletion.removals.compactMap { removal in
-            before[removal.node.key].map { item(removal.node.key, $0, removal.change, isRepeated: removal.isRepeated) }
-        }
-        let orphans = deletion.orphans.compactMap { key, change in change.before.map { item(key, $0, change, isOrphan: true) } }
-        items =
-            removed.prefix(1) + (removed.dropFirst() + orphans).sorted { $0.change.key.lexicographicallyPrecedes($1.change.key) }
-        (order, index, self.isForced) = (WriteOrder(items.map(\.node)), ObjectIndex(items.map(\.node)), isForced)
-        let (lookup, nodes) = (index, items.map(\.node))
-        for (position, node) in nodes.enumerated() where !node.owners.isEmpty && !items[position].isOrphan {
-            guard case .protobuf = StoredValue(items[position].target.value) else { continue }
-            items[position].defersOwners = lookup.owners(of: node).contains { !nodes[$0].owners.isEmpty }
-        }
-        // kube-apiserver deletes an old IPAddress that it notices before its Service.
-        for (position, node) in nodes.enumerated() where node.key.qualifiedResource == "ipaddresses" {
-            items[position].isDelayed = !lookup.owners(of: node).isEmpty
-        }
-        delayRollouts()
+        self.items = items
+        self.options = options
     }
 
-    /// A Deployment that sees only one of its active ReplicaSets scales that one up fully. So they come first, as orphans.
-    private mutating func delayRollouts() {
-        var dependents: [Int: [Int]] = [:]
-        for (position, item) in items.enumerated() where !item.isOrphan {
-            for owner in index.owners(of: item.node) where items[owner].key.qualifiedResource == "deployments" {
-                dependents[owner, default: []].append(position)
-            }
-        }
-        for (owner, positions) in dependents {
-            let sets = positions.map { items[$0] }.filter { $0.key.qualifiedResource == "replicasets" }
-            let sizes = sets.compactMap { KubernetesObject($0.target.value)?.tree.member("spec", "replicas")?.scalarText }
-            guard sizes.count(where: { $0 != "0" }) > 1 else { continue }
-            let canDefer = positions.allSatisfy {
-                if case .protobuf = StoredValue(items[$0].target.value) { true } else { false }
-            }
-            // An operator would create a new Deployment during the pause.
-            if canDefer, items[owner].node.owners.isEmpty, items[owner].node.metadata != nil {
-                items[owner].isDelayed = true
-                for position in positions { items[position].defersOwners = true }
-            } else {
-                items[owner].caveats.append("its rollout was unfinished, and Kubernetes may scale the new ReplicaSet up fully")
-            }
-        }
-    }
+    subscript(key: ObjectKey) -> Item? { index[key].map { items[$0] } }
 
-    /// The owners that are not part of the deletion, each with a dependent.
+    /// The owners that are not part of the accident, each with a dependent.
     package var outsideOwners: [(owner: ObjectMetadata.Owner, dependent: ObjectKey)] {
         items.flatMap { item in item.node.owners.filter { index.position(of: $0, from: item.key) == nil }.map { ($0, item.key) } }
     }
 
-    /// The objects that should be there and are not. A dependent whose owner went in another deletion is not one of them.
-    package var missing: [Item] {
-        items.filter { item in
-            switch item.verdict {
-            case .present, .regenerated, .staysOrphaned: false
-            case .needsOwner: item.key == items[0].key
-            case .restore, .rescue, .adopt, .replaced, .deletedAgain, .needsContainer, .addressTaken, .stopping, .needsNode,
-                .needsClaim, .namespaceReplaced:
-                true
-            }
-        }
+    /// The prefixes of the keys whose objects may be in the way of an absent one: by an address, or as its Helm release.
+    package func rivalPrefixes(isAbsent: (ObjectKey) -> Bool) -> Set<ObjectKey> {
+        var resources = Set(
+            items.filter { !$0.target.addresses.isEmpty && !$0.node.isDerived && isAbsent($0.key) }.map(\.key.resource))
+        if resources.contains("services") { resources.formUnion(["ipaddresses", "servicecidrs"]) }
+        return Set(resources.map { ObjectKey(resource: $0, name: "") }).union(
+            items.map(\.key).filter(isAbsent).compactMap(\.helmVersion?.release))
     }
+
+    package var missing: [Item] { items.filter(\.isMissing) }
+
+    /// For each item, the number of pauses that must precede its write.
+    ///
+    /// A garbage collector that notices an object before its owner examines that owner, and deletes it if it remembers the owner's
+    /// own owner as absent. So the third level waits until the second is known. Objects that hold data cannot wait, because their
+    /// owner would replace them. They come at once, and their owner references after the last wave.
+    package var waves: [Int] {
+        var waves = items.map { _ in 0 }
+        for position in order.positions {
+            let item = items[position]
+            for owner in index.owners(of: item.node) {
+                let waits = items[owner].verdict == .restore && !items[owner].node.owners.isEmpty && !item.defersOwners
+                waves[position] = max(waves[position], waves[owner] + (waits ? 1 : 0))
+            }
+            for container in index.containers(of: item.node) { waves[position] = max(waves[position], waves[container]) }
+        }
+        return waves
+    }
+
+    /// The writes that keep a running accident from taking more: those of terminating namespaces, CRDs and claims.
+    package var urgentKeys: Set<ObjectKey> {
+        var keys: Set<ObjectKey> = []
+        for item in order.positions.map({ items[$0] }) where item.verdict.isWrite {
+            let isHeld = item.verdict == .rescue && (item.key.isContainer || item.key.resource == "persistentvolumeclaims")
+            if isHeld || item.key.isNamespaceDefault && item.key.containers.allSatisfy(keys.contains) { keys.insert(item.key) }
+        }
+        return keys
+    }
+
+    /// The objects whose deletion takes all of `written` along again, and whether they had orphaned their dependents.
+    package func tops(of written: Set<ObjectKey>) -> [(key: ObjectKey, orphans: Bool)] {
+        let adopters = Set(items.filter { $0.member == nil }.flatMap { index.owners(of: $0.node) })
+        return items.enumerated().filter { _, item in
+            item.member != nil && written.contains(item.key)
+                && !(index.owners(of: item.node) + index.containers(of: item.node)).contains { written.contains(items[$0].key) }
+        }.map { ($1.key, adopters.contains($0)) }
+    }
+
+    // MARK: Verdicts
 
     /// Sets the verdicts.
     package mutating func compare(with cluster: ClusterState) {
-        for position in items.indices {
-            let verdict = ownVerdict(items[position], cluster)
-            items[position].verdict = isLeftToController(items[position], verdict) ? .regenerated : verdict
-        }
-        for position in order.positions where items[position].verdict.isWrite {
-            if let verdict = obstacle(items[position], cluster) { items[position].verdict = verdict }
-        }
-    }
-
-    /// Pods come and go under their controller, so one that cannot return is no loss, unless the user asked for that Pod.
-    private func isLeftToController(_ item: Item, _ verdict: Verdict) -> Bool {
-        let controllers = ["ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController"]
-        guard item.key.qualifiedResource == "pods", item.key != items[0].key, !item.isOrphan,
-            item.node.owners.contains(where: { controllers.contains($0.kind) })
-        else { return false }
-        switch verdict {
-        case .replaced, .deletedAgain, .stopping, .needsNode: return true
-        // It was stopping at the last comparison.
-        case .restore: return item.verdict == .regenerated
-        default: return false
+        for position in order.positions { items[position].verdict = ownVerdict(items[position], cluster) }
+        checkAddresses(cluster)
+        for position in order.positions where items[position].verdict.isPending {
+            let item = items[position]
+            if let verdict = missingParent(item, cluster) ?? volumeConflict(item, cluster) ?? decodingConflict(item, cluster) {
+                items[position].verdict = verdict
+            }
         }
     }
 
     private func ownVerdict(_ item: Item, _ cluster: ClusterState) -> Verdict {
-        let isDeletedAgain = cluster.written.contains(item.key) || item.isRepeated && !isForced
-        guard let state = cluster.states[item.key] else {
-            if item.isOrphan { return isDeletedAgain ? .deletedAgain : .staysOrphaned }
-            if let host = item.host, index[host] == nil, cluster.states[host] == nil { return .needsNode(host) }
-            guard isDeletedAgain else { return .restore }
-            // A controller that notices a Service before its slice makes a second one, and then deletes either.
-            let isSlice = item.key.qualifiedResource == "endpointslices" && item.node.owners.contains { $0.kind == "Service" }
-            // Another Service may have had the address for a while.
-            let isFreeAddress = item.isDelayed && item.node.service != nil && !cluster.written.contains(item.key)
-            return isSlice ? .regenerated : isFreeAddress ? .restore : .deletedAgain
+        let service = item.node.service.flatMap { self[$0]?.target ?? cluster.objects[$0] }
+        if item.node.isDerived || service?.hasSelector == true { return .regenerated }
+        let current = cluster.objects[item.key]
+        if current?.state.value == item.target.state.value { return .present }
+        guard let member = item.member else { return orphanVerdict(item, current, isWritten: cluster.written.contains(item.key)) }
+        // Such as the Job with which a finalizer or a hook cleans up.
+        let isHook = item.node.metadata?.annotations["helm.sh/hook"]?.contains("delete") == true
+        guard item.change.objectExisted(before: isHook ? member.burstStart : member.deletionStart) else { return .transient }
+        guard let current else {
+            if let rival = member.rivalIndex { return .ambiguous(rival) }
+            return laterDeletion(item, member, cluster) ?? (isReinstalled(item, cluster) ? .reinstalled : .restore)
         }
-        if state.value == item.target.value { return .present }
-        let current = ObjectNode(item.key, value: state.value)
-        if item.isOrphan {
-            if isDeletedAgain, current.isTerminating { return .deletedAgain }
-            if item.node.owners.allSatisfy(current.owners.contains) { return .present }
-            return state.value == item.change.after?.value && !isDeletedAgain ? .adopt : .staysOrphaned
-        }
+
         let isSame =
-            if let uid = item.node.metadata?.uid, let other = current.metadata?.uid { uid == other } else {
-                cluster.ownRevisions.contains(state.created)
+            if let uid = item.node.metadata?.uid, let other = current.node.metadata?.uid { uid == other } else {
+                cluster.ownRevisions.contains(current.state.created)
             }
-        guard isSame else {
-            let isRootCA = item.key.isNamespaceDefault && item.key.resource == "configmaps"
-            return isRootCA || current.service != nil && current.service == item.node.service ? .regenerated : .replaced
+        guard isSame else { return isEquivalent(current.node, to: item) ? .regenerated : .replaced }
+        if current.node.isTerminating {
+            let isRunningPod = item.key.resource == "pods" && current.binding != nil
+            return laterDeletion(item, member, cluster) ?? (isRunningPod ? .stopping : .rescue)
         }
-        if item.defersOwners, current.metadata?.owners.isEmpty == true, !current.isTerminating { return .adopt }
-        guard current.isTerminating else { return .present }
-        return isDeletedAgain ? .deletedAgain : item.host == nil ? .rescue : .stopping
+        // The namespace controller may finish its pass just after a rescue.
+        if item.target.hasFinalizer, !current.hasFinalizer, cluster.written.contains(item.key) { return .rescue }
+        return item.defersOwners && current.node.metadata?.owners.isEmpty == true ? .adopt : .present
     }
 
-    private func obstacle(_ item: Item, _ cluster: ClusterState) -> Verdict? {
-        func isBack(_ position: Int) -> Bool { items[position].verdict.isWrite || items[position].verdict == .present }
-        for container in item.key.containers
-        where index[container].map(isBack) != true && !cluster.activeContainers.contains(container) {
-            return .needsContainer(container)
+    private func orphanVerdict(_ item: Item, _ current: StoredObject?, isWritten: Bool) -> Verdict {
+        guard let current, !current.node.isTerminating else { return isWritten ? .deletedAgain : .staysOrphaned }
+        if item.node.owners.allSatisfy(current.node.owners.contains) { return .present }
+        return current.state.value == item.change.after?.value && !isWritten ? .adopt : .staysOrphaned
+    }
+
+    /// Returns nil if this accident is the reason why the object is absent or terminating.
+    private func laterDeletion(_ item: Item, _ member: Accident.Member, _ cluster: ClusterState) -> Verdict? {
+        if !cluster.written.contains(item.key) {
+            if cluster.provisional.contains(item.key) { return nil }
+            if member.sequel == .alive { return .superseded }
+            if member.sequel == .none || options.isForced { return nil }
         }
-        if !isForced,
-            index.containers(of: item.node).contains(where: { items[$0].key.isNamespace && items[$0].verdict == .replaced })
-        {
-            return .namespaceReplaced
+        return isCleanedUp(item, member) ? .cleanedUp : .deletedAgain
+    }
+
+    private func isCleanedUp(_ item: Item, _ member: Accident.Member) -> Bool {
+        func spec(_ item: Item, _ name: String) -> String? {
+            ObjectDecoder.decode(item.target.state.value)?.member("spec", name)?.scalarText
+        }
+        let owners = index.owners(of: item.node).map { items[$0] }
+        if owners.contains(where: { $0.verdict == .cleanedUp }) { return true }
+        guard item.key.qualifiedResource == "jobs" else { return member.removal.isDisposable }
+        if member.sequel == .deleted(wasRunning: true) { return owners.contains { spec($0, "concurrencyPolicy") == "Replace" } }
+        return member.removal.isDisposable || spec(item, "ttlSecondsAfterFinished") != nil
+    }
+
+    private func isReinstalled(_ item: Item, _ cluster: ClusterState) -> Bool {
+        guard let (release, number) = item.key.helmVersion else { return false }
+        return cluster.objects.values.contains { other in
+            guard let version = other.key.helmVersion, version.release == release, version.number < number else { return false }
+            return other.state.created > item.lastRevision && self[other.key]?.verdict != .present
+        }
+    }
+
+    private func isEquivalent(_ other: ObjectNode, to item: Item) -> Bool {
+        if item.key.isNamespaceDefault { return !item.target.isCustomized }
+        return !item.key.holdsData && !other.owners.isEmpty && other.owners.map(\.uid) == item.node.owners.map(\.uid)
+    }
+
+    /// The object as it will be after the undelete.
+    private func future(_ key: ObjectKey, _ cluster: ClusterState) -> StoredObject? {
+        if let item = self[key], item.verdict.isWrite { return item.target }
+        return cluster.objects[key].flatMap { $0.node.isTerminating ? nil : $0 }
+    }
+
+    private mutating func checkAddresses(_ cluster: ClusterState) {
+        var holders = AddressHolders()
+        for object in cluster.objects.values {
+            holders.add(object.addresses, of: object.node.service ?? object.key, modified: object.state.modified)
+        }
+        let ranges = cluster.objects.values.flatMap(\.ranges) + items.flatMap(\.target.ranges)
+        // Of two deleted objects with one address, the later one gets it.
+        let absent = items.enumerated().filter { $1.verdict == .restore && !$1.target.addresses.isEmpty }
+        for (position, item) in absent.sorted(by: { $0.element.change.index > $1.element.change.index }) {
+            for address in item.target.addresses {
+                if let holder = holders.holder(of: address, otherThan: item.key, released: item.lastRevision) {
+                    items[position].verdict = .addressTaken("\(address.pool.rawValue) \(address.text)", by: holder)
+                } else if address.pool == .clusterIP, !ranges.isEmpty,
+                    !ranges.contains(where: { Address.overlap($0, address.text) })
+                {
+                    items[position].verdict = .addressOutOfRange(address.text)
+                }
+            }
+            if items[position].verdict == .restore {
+                holders.add(item.target.addresses, of: item.key, modified: item.target.state.modified)
+            }
+        }
+    }
+
+    private func missingParent(_ item: Item, _ cluster: ClusterState) -> Verdict? {
+        for container in item.key.containers {
+            if future(container, cluster) == nil { return .needsContainer(container) }
+            if container.isNamespace, !options.isForced {
+                let uids = Set([item.member?.namespaceUID, future(container, cluster)?.node.metadata?.uid].compactMap { $0 })
+                if uids.count > 1 || self[container]?.verdict == .replaced { return .namespaceReplaced }
+            }
         }
         let absent = item.node.owners.filter { owner in
             guard let position = index.position(of: owner, from: item.key) else { return cluster.lacks(owner, of: item.key) }
-            return items[position].isOrphan ? cluster.states[items[position].key] == nil : !isBack(position)
+            return items[position].member == nil ? cluster.objects[items[position].key] == nil : !items[position].isBack
         }
         // The garbage collector keeps an object as long as one of its owners exists.
-        if let owner = absent.first, item.isOrphan || absent.count == item.node.owners.count {
+        if let owner = absent.first, item.member == nil || absent.count == item.node.owners.count {
             return .needsOwner("\(owner.kind) \(owner.name)")
         }
-        if let service = item.node.service, index[service].map(isBack) == false { return .needsOwner("Service \(service.name)") }
-        if let claim = cluster.missingClaim(ofVolume: item) { return .needsClaim(claim) }
-        guard item.verdict == .restore, item.key.qualifiedResource == "services" else { return nil }
-        for address in ClusterState.addresses(ofService: item.target.value) {
-            if let holder = cluster.addressHolders[address], holder != item.key { return .addressTaken(address, by: holder) }
+        if let service = item.node.service, self[service]?.isBack == false { return .needsOwner("Service \(service.name)") }
+        guard item.key.resource == "pods", let host = item.target.binding, future(host, cluster) == nil else { return nil }
+        return .needsNode(host)
+    }
+
+    private func volumeConflict(_ item: Item, _ cluster: ClusterState) -> Verdict? {
+        if let volume = item.target.volume, volume.deletesStorage, let claim = volume.claim {
+            return future(claim.key, cluster)?.node.metadata?.uid == claim.uid ? nil : .needsClaim(claim.key)
         }
-        return nil
+        guard let key = item.target.binding, let holder = future(key, cluster)?.volume?.claim,
+            holder.uid != item.node.metadata?.uid
+        else { return nil }
+        return .addressTaken("volume \(key.name)", by: holder.key)
+    }
+
+    /// One object that kube-apiserver cannot decode fails the lists and watches of its whole kind.
+    private func decodingConflict(_ item: Item, _ cluster: ClusterState) -> Verdict? {
+        let crd = item.key.isCustom ? future(ObjectKey(crd: item.key.qualifiedResource), cluster) : nil
+        if let problem = crd?.definition?.problem(with: item.node, exists: { future($0, cluster) != nil }) {
+            return .contradictsCRD(problem)
+        }
+        guard !options.assumesReadable else { return nil }
+        if let crd, item.node.metadata == nil || crd.node.metadata == nil, self[crd.key]?.isBack != true,
+            crd.state.modified > item.lastRevision
+        {
+            return .unreadable("its CRD has changed since, and the versions cannot be compared")
+        }
+        let present = cluster.formats[item.key.qualifiedResource] ?? [:]
+        return item.target.format.problem(beside: present, knownAt: item.lastRevision).map(Verdict.unreadable)
+    }
+
+    // MARK: Caveats
+
+    /// Describes what writing the object back does not make right. The text is not escaped.
+    ///
+    /// - Parameter now: Seconds since 1970.
+    package func caveat(for item: Item, in cluster: ClusterState, now: Int64) -> String? {
+        var notes = [storageCaveat(for: item, cluster)]
+        if item.key.qualifiedResource == "cronjobs", let tree = ObjectDecoder.decode(item.target.state.value) {
+            notes.append(CronSchedule.caveat(forCronJob: tree, now: now))
+        }
+        if item.key.qualifiedResource == "nodes" { notes.append("its machine may have been removed on purpose") }
+        if let member = item.member {
+            if member.isEarly { notes.append("it was deleted while its owner still existed, perhaps on purpose") }
+            if let source = member.source, source.index < item.change.index {
+                // In the first minute of a deletion, most changes are those of a status, which these two kinds do not have.
+                let isEdit =
+                    source.index < member.deletionStart.index || ["secrets", "configmaps"].contains(item.key.resource)
+                    || member.deletionStart.age(at: item.change.time) > .seconds(60)
+                if isEdit { notes.append("it loses the changes made after the accident began, which `kube history` shows") }
+            }
+        }
+        let text = notes.compactMap { $0 }.joined(separator: "; ")
+        return text.isEmpty ? nil : text
+    }
+
+    /// The claims that are back without their volumes.
+    package func lostClaims(in cluster: ClusterState) -> [ObjectKey] {
+        items.filter { item in
+            guard item.verdict == .present, let volume = item.target.binding, volume.resource == "persistentvolumes" else {
+                return false
+            }
+            return cluster.objects[volume] == nil
+        }.map(\.key)
+    }
+
+    private func storageCaveat(for item: Item, _ cluster: ClusterState) -> String? {
+        if item.node.metadata == nil {
+            let reason =
+                StoredValue.isEncrypted(item.target.state.value) ? "encrypted at rest, and needs its old key" : "not readable"
+            return "\(reason); restored byte for byte, with any deletionTimestamp that it had"
+        }
+        guard item.verdict == .restore else { return nil }
+        if item.target.volume?.deletesStorage == true { return "its reclaim policy is Delete, so its storage may be gone" }
+        guard let key = item.target.binding, key.resource == "persistentvolumes" else { return nil }
+        guard let volume = future(key, cluster)?.volume else {
+            return "its volume \(key.name) is gone, and probably its storage; the claim will be Lost"
+        }
+        return volume.deletesStorage
+            ? "its volume \(key.name) was released with the reclaim policy Delete, so its storage may be gone" : nil
     }
 }

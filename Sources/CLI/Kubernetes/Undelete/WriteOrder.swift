@@ -29,9 +29,8 @@ package struct WriteOrder {
         // The token controller deletes the Secret of an absent ServiceAccount, and a StatefulSet makes new claims for absent ones.
         // So what others refer to by name precedes the workloads.
         func rank(_ family: Family) -> Int {
-            let resource = nodes[family[0]].key.qualifiedResource
-            return resource == "serviceaccounts"
-                ? 0 : ["secrets", "configmaps", "persistentvolumeclaims"].contains(resource) ? 1 : 2
+            let key = nodes[family[0]].key
+            return key.qualifiedResource == "serviceaccounts" ? 0 : key.holdsData ? 1 : 2
         }
         stages = Dictionary(grouping: families) { stage[$0[0]] }.sorted { $0.key < $1.key }
             .map { families in (0...2).flatMap { wanted in families.value.filter { rank($0) == wanted } } }

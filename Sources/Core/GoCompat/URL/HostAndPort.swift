@@ -39,10 +39,16 @@ package struct HostAndPort: Equatable {
 
     /// Whether the host is an IPv4 or IPv6 address. The latter may have a zone.
     package static func isAddress(_ host: String) -> Bool {
-        var scratch = in6_addr()
         let (address, zone) = (String(host.prefix { $0 != "%" }), host.drop { $0 != "%" })
         guard zone != "%", zone.utf8.dropFirst().allSatisfy(isHostByte) else { return false }
-        return inet_pton(AF_INET, host, &scratch) == 1 || inet_pton(AF_INET6, address, &scratch) == 1
+        return bytes(ofAddress: host) != nil || bytes(ofAddress: address)?.count == 16
+    }
+
+    /// Returns the 4 or 16 bytes of an IP address without a zone.
+    package static func bytes(ofAddress text: String) -> [UInt8]? {
+        var bytes = [UInt8](repeating: 0, count: 16)
+        if inet_pton(AF_INET, text, &bytes) == 1 { return Array(bytes.prefix(4)) }
+        return inet_pton(AF_INET6, text, &bytes) == 1 ? bytes : nil
     }
 
     /// The host as written in a URL, with brackets around an IPv6 address.

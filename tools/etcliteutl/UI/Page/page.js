@@ -11,6 +11,10 @@ let view = {};
 let drawn = {};
 // The views that have keys.
 let stores;
+// The retained window that the axis shows, and the index of the moment in it.
+let timeline = { buckets: [] };
+let shownIndex;
+// The open rows of the tree and of the accidents, by their IDs.
 const expanded = new Set();
 
 function element(tag, className, ...children) {
@@ -50,7 +54,8 @@ const subjectOf = (selected) => encode({ api: view.api, heartbeats: view.heartbe
 const target = (item) => (item.isPrefix ? { prefix: item.id, key: null } : { key: item.id, prefix: null });
 const isKubernetes = () => view.api === "kubernetes";
 const tabs = () => (view.key != null ? ["value", "history", "since"] : ["history", "since", "deleted", ...(isKubernetes() ? [] : ["space"])]);
-const currentTab = () => (tabs().includes(view.tab) ? view.tab : tabs()[0]);
+const defaultTab = () => (isKubernetes() && selection().prefix === "" ? "accidents" : tabs()[0]);
+const currentTab = () => (tabs().includes(view.tab) ? view.tab : defaultTab());
 const readFragment = () => Object.fromEntries(location.hash.slice(1).split("&").filter(Boolean).map((pair) => pair.split("=")));
 
 function go(changes, method = "pushState") {
@@ -84,8 +89,11 @@ async function drawParts() {
   $("heartbeats").checked = view.heartbeats === "shown";
   for (const button of $("apis").children) button.ariaPressed = button.value === view.api;
   for (const button of $("tabs").children) {
-    Object.assign(button, { ariaPressed: button.value === currentTab(), hidden: !tabs().includes(button.value) });
+    const isOffered = button.value === "accidents" ? isKubernetes() : tabs().includes(button.value);
+    Object.assign(button, { ariaPressed: button.value === currentTab(), hidden: !isOffered });
   }
+  const showsAccidents = currentTab() === "accidents";
+  $("advice").hidden = showsAccidents;
   for (const row of $("tree").children) row.ariaSelected = isChosen(row.item);
   const selected = subjectOf(selection());
   const part = async (name, parameters, body, ...nodes) => {
@@ -100,47 +108,61 @@ async function drawParts() {
   };
   await part("timeline", selected, drawTimeline, "bars", "ticks");
   await part("moment", [selected, view.at, view.tab].join(), drawMoment, "time", "position", "selection", "purpose", "command");
-  await part("panel", [selected, view.at, view.tab, $("secrets").checked].join(), drawPanel, "panel");
+  await part("panel", showsAccidents ? "accidents" : [selected, view.at, view.tab, $("secrets").checked].join(), drawPanel, "panel");
   await part("tree", [selected, view.at, view.search].join(), drawTree, "tree");
 }
 
-// The timeline
+// The timeline. The slider's unit is one bar, within which the log entries are spaced evenly.
+
+function indexAt(place) {
+  const number = Math.min(Math.floor(place), timeline.buckets.length - 1);
+  const { start, end } = timeline.buckets[number] ?? timeline;
+  return start + Math.round((place - number) * (end - start));
+}
+
+function placeOf(index) {
+  const number = timeline.buckets.findIndex(({ start, end }) => start < index && index <= end);
+  const bucket = timeline.buckets[number];
+  return bucket ? number + (index - bucket.start) / (bucket.end - bucket.start) : 0;
+}
 
 async function drawTimeline() {
-  const timeline = await get("timeline", selection());
+  timeline = await get("timeline", selection());
   $("source").textContent = timeline.source;
-  Object.assign($("slider"), { min: timeline.start, max: timeline.end });
-  const highest = Math.max(1, ...timeline.buckets.map((bucket) => bucket.written + bucket.removed));
-  $("bars").replaceChildren(...timeline.buckets.map((bucket) => {
-    const total = bucket.written + bucket.removed;
-    const column = element("div");
-    column.style.flexGrow = bucket.end - bucket.start;
-    column.dataset.start = bucket.start;
-    for (const [kind, count] of [["remove", bucket.removed], ["write", bucket.written]]) {
-      // A square root keeps single writes visible beside a bulk change.
-      if (count) column.appendChild(element("i", kind)).style.height = `max(2px, ${Math.sqrt(total / highest) * count / total * 100}%)`;
-    }
-    return column;
-  }));
-  $("ticks").replaceChildren(...timeline.ticks.map((time) => element("span", "", clock(time) || "start")));
+  $("slider").max = timeline.buckets.length;
+  const columns = timeline.buckets.map(() => element("div"));
+  // Removals have their own scale, or the writes of a busy cluster would hide a mass deletion.
+  for (const [kind, field] of [["write", "written"], ["remove", "removed"]]) {
+    const counts = timeline.buckets.map((bucket) => bucket[field]);
+    const highest = Math.max(0, ...counts);
+    $(field).textContent = highest > 1 ? `${field}, peak ${highest}` : field;
+    counts.forEach((count, number) => {
+      if (count) columns[number].appendChild(element("i", kind)).style.height = `max(2px, ${count / highest * (kind === "write" ? 60 : 100)}%)`;
+    });
+  }
+  $("bars").replaceChildren(...columns);
+  const ticks = timeline.ticks.map((time) => clock(time).split(" "));
+  $("ticks").replaceChildren(...ticks.map(([day, time], number) => element("span", "", day !== ticks[number - 1]?.[0] && day + " ", time)));
   if (timeline.start === timeline.end) $("ticks").replaceChildren(element("div", "", "No changes are retained around this state."));
   $("windows").hidden = timeline.windows.length < 2;
-  $("windows").replaceChildren(...timeline.windows.map(({ start, end }) =>
-    new Option(`index ${start.index} to ${end.index}`, end.index, false, end.index === timeline.end)));
+  $("windows").replaceChildren(...timeline.windows.map(({ end }) =>
+    new Option(`up to ${clock(end.time) || "index " + end.index}`, end.index, false, end.index === timeline.end)));
 }
 
 async function drawMoment() {
   const moment = await get("moment", { ...selection(), tab: currentTab() });
   // The moment lies in another window, or the member has applied more.
-  if (moment.index < +$("slider").min || moment.index > +$("slider").max) await drawTimeline();
-  if (!isStale) $("slider").value = moment.index;
+  if (moment.index < timeline.start || moment.index > timeline.end) await drawTimeline();
+  shownIndex = moment.index;
+  // In a pause, many places have the same index, and the slider stays where it was put.
+  if (!isStale && (view.at == null || indexAt(+$("slider").value) !== shownIndex)) $("slider").value = placeOf(shownIndex);
   $("time").textContent = moment.time ? clock(moment.time) + " UTC" : "Start";
   $("position").textContent = moment.position + (view.at == null ? " · latest" : "");
   $("slider").ariaValueText = `${$("time").textContent}, ${moment.position}`;
-  for (const column of $("bars").children) column.className = +column.dataset.start >= moment.index ? "future" : "";
+  [...$("bars").children].forEach((column, number) => column.classList.toggle("future", timeline.buckets[number].start >= shownIndex));
   $("selection").textContent = moment.selection;
   for (const id of moment.parents) expanded.add(id);
-  const gap = "The history has a gap. Only one side of it is shown and searched; choose the range of indexes above the timeline.";
+  const gap = "The history has a gap. The timeline and the keys show only one side of it; choose the side above the timeline.";
   $("notices").textContent = [...moment.notices, ...($("windows").hidden ? [] : [gap])].join("\n");
   $("purpose").textContent = moment.purpose;
   $("command").textContent = moment.command ?? "";
@@ -288,16 +310,20 @@ function groupedRows(changes) {
     (rows.length > 1 ? element("details", "run", element("summary", "row dim", `${rows.length} status updates`), ...rows) : rows[0]));
 }
 
-async function changeRows(name, from) {
-  const page = await get(name, { ...selection(), from });
-  const rows = isKubernetes() ? groupedRows(page.items) : page.items.map(changeRow);
+// The rows of a page, and a button that replaces itself with those of the next one.
+function withMore(rows, page, load) {
   if (page.next == null) return rows;
   const more = element("button", "", "More");
   more.onclick = () => {
     more.disabled = true;
-    changeRows(name, page.next).then((next) => { more.replaceWith(...next); next[0]?.firstElementChild?.focus(); }, showError);
+    load(page.next).then((next) => { more.replaceWith(...next); next[0]?.querySelector("summary, button")?.focus(); }, showError);
   };
   return [...rows, more];
+}
+
+async function changeRows(name, from) {
+  const page = await get(name, { ...selection(), from });
+  return withMore(isKubernetes() ? groupedRows(page.items) : page.items.map(changeRow), page, (next) => changeRows(name, next));
 }
 
 async function changeList(name, heading, none) {
@@ -306,7 +332,49 @@ async function changeList(name, heading, none) {
   return [note((rows.length ? heading : none) + (isFolded && view.key == null ? " Heartbeats and events are left out, unless selected." : "")), ...rows];
 }
 
+const copy = (text, button) => navigator.clipboard.writeText(text).then(() => { button.textContent = "Copied"; }, showError);
+
+async function objectRows(id, from) {
+  const page = await get("accident", { id, from, at: null });
+  const rows = page.items.map((item) =>
+    element("div", item.isRoot ? "" : "dependent", link(item.label, () => go({ ...target(item), at: item.index, tab: null }))));
+  return withMore(rows, page, (next) => objectRows(id, next));
+}
+
+function accidentRow(accident) {
+  const objects = element("div", "objects");
+  const list = element("details", "",
+    element("summary", "row",
+      element("span", "tag deleted", `${accident.objects} ${accident.objects === 1 ? "object" : "objects"}`),
+      accident.isUndone && element("span", "tag added", "restored"),
+      element("strong", "grow mono", accident.title),
+      element("span", "dim", clock(accident.time)),
+      link("Go to before", () => go({ at: accident.id - 1 }), "")));
+  list.ontoggle = () => {
+    expanded[list.open ? "add" : "delete"](accident.id);
+    if (list.open) objectRows(accident.id).then((rows) => objects.replaceChildren(...rows), showError);
+  };
+  list.open = expanded.has(accident.id);
+  const button = element("button", "", "Copy");
+  button.onclick = () => copy(accident.command, button);
+  return element("section", "accident", list, element("div", "", accident.counts),
+    !accident.isUndone && element("div", "row", element("code", "grow", accident.command), button), objects);
+}
+
+const accidentRows = (page) => withMore(page.items.map(accidentRow), page, (from) => get("accidents", { from, at: null }).then(accidentRows));
+
 const panels = {
+  async accidents() {
+    const page = await get("accidents", { at: null });
+    if (page.progress != null) {
+      // Each pass continues the search, and draws whatever else was asked for meanwhile.
+      [drawn.panel, isStale] = [null, true];
+      return [note(`Searching the history for deletions: ${page.progress} %`)];
+    }
+    const heading = "Bursts of deletions, newest first, without routine turnover. Each command shows a preview and asks first.";
+    const limits = [note(page.searched), ...page.warnings.map((text) => element("p", "warning", text))];
+    return page.items.length ? [note(heading), ...limits, ...accidentRows(page)] : [...limits, note("No accident is recorded.")];
+  },
   async value() {
     const value = await get("value", selection());
     const text = element("pre");
@@ -346,9 +414,18 @@ for (const button of $("apis").children) {
   button.onclick = () => { expanded.clear(); go({ api: button.value, at: null, key: null, prefix: null }); };
 }
 for (const button of $("tabs").children) button.onclick = () => go({ tab: button.value });
+$("tabs").firstElementChild.onclick = () => go({ tab: null, key: null, prefix: null });
 $("heartbeats").onchange = () => go({ heartbeats: $("heartbeats").checked ? "shown" : null });
 $("secrets").onchange = draw;
-$("slider").oninput = () => go({ at: $("slider").value }, "replaceState");
+$("slider").oninput = () => go({ at: indexAt(+$("slider").value) }, "replaceState");
+// One pixel may stand for many log entries, so the arrow keys move by one entry.
+$("slider").onkeydown = (event) => {
+  const step = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1 }[event.key];
+  if (!step || event.altKey || event.metaKey) return;
+  event.preventDefault();
+  const at = +(readFragment().at ?? shownIndex) + step;
+  if (at >= timeline.start && at <= timeline.end) go({ at }, "replaceState");
+};
 $("windows").onchange = () => go({ at: $("windows").value });
 $("search").oninput = () => go({ search: encodeURIComponent($("search").value) || null }, "replaceState");
 $("search").onkeydown = (event) => { if (event.key === "ArrowDown") { event.preventDefault(); markTree($("tree").children[1]); } };
@@ -356,7 +433,7 @@ $("jump").onsubmit = (event) => { event.preventDefault(); jump("resolve", { when
 $("earlier").onclick = () => jump("seek", { step: "earlier" });
 $("later").onclick = () => jump("seek", { step: "later" });
 $("now").onclick = () => get("reopen").then(() => { drawn = {}; stores = null; go({ at: null }); }, showError);
-$("copy").onclick = () => navigator.clipboard.writeText($("command").textContent).then(() => { $("copy").textContent = "Copied"; }, showError);
+$("copy").onclick = () => copy($("command").textContent, $("copy"));
 document.onkeydown = (event) => {
   if (event.target.matches("input:not([type=range], [type=checkbox])") || event.metaKey || (event.ctrlKey && !event.altKey)) return;
   if (event.key === "/") $("search").focus();

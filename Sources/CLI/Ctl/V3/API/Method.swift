@@ -32,10 +32,10 @@ extension V3.Method {
         .init(path: "Watch/Watch", isWatch: true)
     }
 
-    static var leaseGrant: V3.Method<Etcdserverpb_LeaseGrantRequest, Etcdserverpb_LeaseGrantResponse> {
+    package static var leaseGrant: V3.Method<Etcdserverpb_LeaseGrantRequest, Etcdserverpb_LeaseGrantResponse> {
         .init(path: "Lease/LeaseGrant")
     }
-    static var leaseRevoke: V3.Method<Etcdserverpb_LeaseRevokeRequest, Etcdserverpb_LeaseRevokeResponse> {
+    package static var leaseRevoke: V3.Method<Etcdserverpb_LeaseRevokeRequest, Etcdserverpb_LeaseRevokeResponse> {
         .init(path: "Lease/LeaseRevoke")
     }
     static var leaseKeepAlive: V3.Method<Etcdserverpb_LeaseKeepAliveRequest, Etcdserverpb_LeaseKeepAliveResponse> {

@@ -1,0 +1,138 @@
+import Ctl
+import FoundationEssentials
+import GoCompat
+import History
+import Kubernetes
+import Presentation
+import Recovery
+
+/// The texts of `kube undelete`, as lines.
+struct UndeleteReport {
+    let accident: Accident
+    let reader: DeletionReader
+    let run: UndeleteRun
+
+    private var plan: UndeletePlan { run.plan }
+
+    var caveats: [ObjectKey: String] {
+        let now = Int64(Date().timeIntervalSince1970)
+        let writes = plan.items.filter(\.verdict.isPending)
+        return Dictionary(
+            uniqueKeysWithValues: writes.compactMap { item in
+                plan.caveat(for: item, in: run.state, now: now).map { (item.key, $0) }
+            })
+    }
+
+    var heading: [String] {
+        ["Preview: \(plan.summary), of \(plan.items.map(\.key).countsText)."] + accident.deletions.lines + [reader.coverage]
+    }
+
+    /// Warnings and conflicts come last, where a long list does not hide them.
+    func objects(except shown: Set<ObjectKey> = []) -> [String] {
+        let caveats = caveats
+        func rank(_ item: UndeletePlan.Item) -> Int {
+            !item.isMissing ? 0 : !item.verdict.isPending ? 3 : caveats[item.key] == nil ? 1 : 2
+        }
+        let items = plan.order.positions.map { plan.items[$0] }.filter { $0.verdict != .present && !shown.contains($0.key) }
+        return items.sorted { rank($0) < rank($1) }.map { $0.text(caveat: caveats[$0.key]) }
+    }
+
+    var warnings: [String] {
+        let suspects = accident.suspects.filter { !$0.isLikely }.map {
+            "Warning: \($0.key.argumentText) is left alone. It cannot be read, so nothing tells whether this deletion affected it."
+        }
+        let namesakes = accident.namesakes.suffix(20).map {
+            "Warning: \($0.key.argumentText) was also deleted at \($0.change.timeText). For that object, name it with --until \($0.change.index)."
+        }
+        return run.repairs.map(\.text) + suspects + namesakes + neighbours
+    }
+
+    var neighbours: [String] {
+        guard !accident.neighbours.isEmpty else { return [] }
+        let command = reader.undeleteCommand((accident.deletions + accident.neighbours).arguments, keepingFilters: false)
+        return [
+            "Warning: \(accident.neighbours.count) other deletions of about that time are not undone, with \(accident.neighbours.keys.countsText):"
+        ]
+            + accident.neighbours.lines + ["  To undo them too: " + command]
+    }
+
+    /// The reasons to believe that the accident took more than the plan has, each with what to do.
+    ///
+    /// - Parameter revision: That of the cluster before the undelete.
+    func doubts(at revision: Int64) -> [String] {
+        var doubts = accident.suspects.filter(\.isLikely).map {
+            "\($0.key.argumentText) is encrypted or unreadable, and this deletion probably took it or left it terminating. "
+                + "Check it with kubectl, and undelete it by name once it is gone."
+        }
+        let isWindow = reader.selection.object == nil
+        if !isWindow, let root = accident.deletions.first?.root, root.node.metadata == nil, root.key.isContainer,
+            accident.objectCount == 1
+        {
+            doubts.append("the start of this deletion is encrypted, so the contents are not found. Select them with --since.")
+        }
+        for gap in reader.gaps(upTo: revision) {
+            let begun = accident.deletions.filter { $0.root.change.index <= gap.start.index }
+            if begun.contains(where: { $0.mayContinue(after: gap.start.time) })
+                || isWindow && gap.start.index < reader.selection.upTo
+            {
+                doubts.append(
+                    "the history stops at \(gap.start.text), when deletions may have been under way. "
+                        + "For the rest, give a --source that has that time, or a backup from before it.")
+            }
+        }
+        doubts += plan.lostClaims(in: run.state).map {
+            "\($0.argumentText) has lost its volume. Restore its data from a backup of the storage."
+        }
+        if !run.workloads.unreadable.isEmpty {
+            doubts.append(
+                "nothing tells whether \(run.workloads.unreadable.countsText) run, because they are encrypted. Check them with kubectl."
+            )
+        }
+        if reader.history.isFiltered {
+            doubts.append("objects that you may not read are left out. Repeat this as a user who may read all.")
+        }
+        return doubts
+    }
+
+    /// Going through kube-apiserver lets the controllers clean up what they have made since.
+    var takeBack: [String] {
+        let groups = Dictionary(grouping: plan.tops(of: run.state.written)) {
+            ($0.key.namespace.isEmpty ? [] : ["-n", $0.key.namespace]) + ($0.orphans ? ["--cascade=orphan"] : [])
+        }
+        let commands = groups.map { flags, tops in
+            let words =
+                ["kubectl", "delete"] + flags + tops.map { ($0.key.isCRD ? "crd" : $0.key.qualifiedResource) + "/" + $0.key.name }
+            return "  " + SafeText.escaped(words.map(SafeText.shellQuoted).joined(separator: " ").utf8)
+        }
+        return commands.isEmpty
+            ? []
+            : ["To take this undelete back, delete these again, with all that they contain and own by then:"] + commands.sorted()
+    }
+
+    /// Empty if all objects are back, and all workloads run. The last line awaits a command.
+    var failures: [String] {
+        let (missing, shortfalls) = (plan.missing, run.shortfalls)
+        var lines = missing.map { $0.text(caveat: nil) }
+        if !missing.isEmpty {
+            lines.insert("\(missing.count) of \(plan.items.count) objects are not back, or did not stay:", at: 0)
+        }
+        if !shortfalls.isEmpty { lines += ["these workloads do not run as before:"] + shortfalls.map(\.text) }
+        let advice =
+            if missing.contains(where: { $0.verdict == .deletedAgain }) {
+                "If Kubernetes deleted them again, restart kube-controller-manager, and add --force to:"
+            } else if missing.contains(where: { $0.verdict == .namespaceReplaced }) {
+                "If the users of the new namespace may have these objects, add --force to:"
+            } else {
+                "Once the cause is gone, finish and check again with:"
+            }
+        return lines.isEmpty ? [] : lines + [advice]
+    }
+
+    var success: String {
+        let others = accident.neighbours.keys.count
+        let excluded = reader.files?.excluded ?? ExcludedPrefixes()
+        return "Done: \(plan.summary)." + (run.workloads.directoriesToRead.isEmpty ? "" : " The workloads have their Pods.")
+            + (others == 0 ? "" : " Still deleted: \(others) more of about that time, see above.")
+            + (excluded.all.isEmpty ? "" : " Not recorded, and so not back: \(excluded).")
+    }
+}

@@ -1,0 +1,78 @@
+import Foundation
+import Recovery
+import Testing
+
+extension RecorderTests {
+    private static let excluding = ["--exclude-prefix", "/s/", "--exclude-prefix", "/s/nested", "--exclude-prefix", "t"]
+
+    private func expectIncludedKeys(at revision: Int64) throws {
+        let recorded = try recordedKeys(at: revision).filter { !$0.hasPrefix(ExcludedPrefixes.keyName) }
+        #expect(try recorded == etcdKeys(at: revision).filter { !$0.contains("HIDDEN") }, "at \(revision)")
+    }
+
+    @Test("Excluded keys reach no file, and the others keep etcd's revisions across a restart and a gap")
+    func excludedKeysReachNoFile() throws {
+        try startEtcd()
+        try call("lease/grant", ["ID": 1, "TTL": 900])
+        try write(put("/a", "VISIBLE"), put("/s/nested", "HIDDEN", lease: 1))
+        try record(Self.excluding, environment: ["ETCLITE_RECORDER_COMPACTION_SECONDS": "0"])
+        try catchUp()
+        try write(put("/s/HIDDEN"))
+        try catchUp()
+        #expect(try sql("SELECT count(*) FROM leases") == "0\n")
+        try write(put("t", "HIDDEN"), put("/b", lease: 1))
+        try call("lease/revoke", ["ID": 1])
+        // A range deletion across the recorder's own key.
+        for prefix in ["c", "d", "f"] { try call("kv/txn", ["success": (0..<70).map { put("\(prefix)\($0)") }]) }
+        try write(delete("c", upTo: "u"))
+        try catchUp()
+        #expect(!log.contains("again"), "\(log)")
+        try record(Self.excluding)
+        try write(put(ExcludedPrefixes.keyName, "HIDDEN"))
+        try catchUp()
+        for revision: Int64 in [2, 3, 4, 5, 9, 10] { try expectIncludedKeys(at: revision) }
+        #expect(metric("gaps_total") == 0 && metric("timelines_total") == 0, "\(log)")
+        recorder?.kill()
+        try write(put("/s/late", "HIDDEN"))
+        try compact()
+        try record(Self.excluding)
+        try awaitLog("gap: ")
+        try catchUp()
+        try expectIncludedKeys(at: 11)
+        recorder?.kill()
+        try tool("check", directory)
+        #expect(try Files.containing("HIDDEN", below: directory) == [] && Files.containing("VISIBLE", below: directory) != [])
+        #expect(try StoreView(directory).excludedPrefixes.count == 2)
+    }
+
+    @Test("Every copy of a recording names the excluded prefixes, which a restart cannot change")
+    func copiesNameExcludedPrefixes() throws {
+        try startEtcd()
+        try record(Self.excluding + ["--archive-dir", testDir("archive")])
+        try catchUp()
+        for operation in [put("/a"), put("/s/a")] { try write(operation) }
+        try catchUp()
+        recorder?.send(SIGTERM)
+        try #require(recorder?.wait(seconds: 30) == .exit(0), "\(log)")
+        var outputs = [try tool("restore", "--archive", testDir("archive"), "--to", "@2", "--data-dir", testDir("past"))]
+        for command in ["backup", "export"] {
+            outputs.append(try tool(command, directory, testDir(command + ".db")))
+            outputs.append(try tool("restore", testDir(command + ".db"), "--data-dir", testDir(command)))
+        }
+        for output in outputs { #expect(output.contains("begin with /s/, t are missing"), "\(output)") }
+        func prefixes(of name: String) throws -> [String] {
+            try StoreView(testDir(name), scope: .changes(from: nil, to: nil)).excludedPrefixes.map {
+                String(decoding: $0, as: UTF8.self)
+            }
+        }
+        for name in ["recording", "archive", "past", "backup.db", "backup", "export"] {
+            #expect(try prefixes(of: name) == ["/s/", "t"], "\(name)")
+        }
+        try #require(try Run("find", [testDir("archive"), "-name", "base-*", "-delete"]).succeeded)
+        #expect(try prefixes(of: "archive") == ["/s/", "t"])
+        for flags in [[], Self.excluding + ["--exclude-prefix", "/a"]] {
+            try record(flags)
+            #expect(recorder?.wait(seconds: 30) == .exit(1) && log.contains("excludes /s/, t, and cannot change"), "\(log)")
+        }
+    }
+}

@@ -1,0 +1,213 @@
+import History
+import Presentation
+import Testing
+
+@testable import Kubernetes
+
+@Suite("Planning the undelete of an accident, and checking its outcome")
+final class AccidentTests: ObjectHistory {
+    private let ready = #"{"conditions":[{"type":"Ready","status":"True"}]}"#
+
+    private var bursts: [[String]] { DeletionSelection().bursts(in: log.deletions()).map { $0.deletions.map(\.root.key.name) } }
+
+    private func target(_ path: String) throws -> KeyState? { try plan().plan[key(path)]?.target.state }
+
+    private func shortfalls() throws -> [String] {
+        let (plan, cluster) = try plan()
+        return try WorkloadCheck(accident(), plan).shortfalls(of: plan, in: cluster).map { "\($0.key.name) \($0.deficit)" }
+    }
+
+    @Test func pauseEndsABurstAndRoutineTurnoverDoesNotBridgeIt() throws {
+        put("secrets/n/a", "secrets/n/b", "secrets/n/c")
+        put("jobs/n/run", owners: ["nightly"], kind: "CronJob")
+        delete("secrets/n/a", "secrets/n/b")
+        seconds += 8
+        delete("jobs/n/run", "pods/n/pod")
+        seconds += 8
+        delete("secrets/n/c")
+        #expect(bursts == [["a", "b"], ["c"]])
+        #expect(try verdicts() == ["a": .restore, "b": .restore, "c": .restore])
+        #expect(try accident("a").neighbours.map(\.root.key.name) == ["b", "c"])
+    }
+
+    @Test func objectsReturnAsTheyWereBeforeTheirBurst() throws {
+        put("secrets/n/rotated", uid: "revoked")
+        delete("secrets/n/rotated")
+        put("secrets/n/rotated", uid: "current")
+        put("deployments/n/web", spec: #"{"replicas":5}"#)
+        let before = states
+        seconds += 11
+        delete("secrets/n/rotated")
+        put("deployments/n/web", spec: #"{"replicas":0}"#)
+        delete("deployments/n/web")
+        for path in ["secrets/n/rotated", "deployments/n/web"] { #expect(try target(path) == before[key(path)]) }
+        #expect(try accident().namesakes.map(\.node.metadata?.uid) == ["revoked"])
+    }
+
+    @Test(arguments: [false, true]) func helmReleaseReturnsWithoutItsMarkAndHoldsItsBurstTogether(isEncrypted: Bool) throws {
+        let releases = [1, 2].map { "secrets/n/sh.helm.release.v1.shop.v\($0)" }
+        func set(_ number: Int, _ status: String) {
+            isEncrypted
+                ? write(releases[number], "k8s:enc:aescbc:v1:key:" + status)
+                : put(releases[number], labels: #"{"status":"\#(status)"}"#)
+        }
+        for (number, status) in [(0, "pending"), (0, "deployed"), (1, "pending"), (0, "superseded"), (1, "deployed")] {
+            set(number, status)
+        }
+        let before = states
+        set(1, "uninstalling")
+        seconds += 100
+        delete("deployments/n/web", releases[0], releases[1])
+        #expect(bursts.count == 1)
+        for path in releases { #expect(try target(path) == before[key(path)]) }
+    }
+
+    @Test func labelsSelectObjectsWithTheirDependentsAndTheirNamespace() throws {
+        put("deployments/n/web", labels: #"{"app":"web"}"#)
+        put("secrets/n/other", "serviceaccounts/n/default")
+        delete("deployments/n/web", "replicasets/n/set")
+        put("namespaces/n", marked: true)
+        delete("secrets/n/other", "serviceaccounts/n/default", "namespaces/n")
+        var selection = DeletionSelection()
+        selection.labels = LabelSelector("app=web")
+        #expect(try verdicts(in: selection) == ["n": .restore, "default": .restore, "web": .restore, "set": .restore])
+    }
+
+    @Test func secretThatOneBurstDeletedTwiceIsAConflict() throws {
+        for uid in ["first", "second"] {
+            put("secrets/n/login", uid: uid)
+            delete("secrets/n/login")
+        }
+        #expect(try verdicts(force: true) == ["login": .ambiguous(UInt64(changes.count))])
+    }
+
+    @Test func stateIsThatBeforeThePodsWentButNotBeforeADeletionElsewhere() throws {
+        put("secrets/other/unrelated", "jobs/n/job")
+        put("pods/n/worker", owners: ["job"], kind: "Job")
+        delete("secrets/other/unrelated")
+        put("jobs/n/job", status: #"{"succeeded":2}"#)
+        let before = states[key("jobs/n/job")]
+        delete("pods/n/worker")
+        put("jobs/n/job", status: #"{"succeeded":2,"failed":1}"#)
+        delete("jobs/n/job")
+        #expect(try target("jobs/n/job") == before)
+    }
+
+    @Test func contentsOfAnEarlierNamespaceOfThatNameStayDeleted() throws {
+        for tenant in ["old", "new"] {
+            put("namespaces/m", "secrets/m/" + tenant, uid: tenant)
+            delete("secrets/m/" + tenant, "namespaces/m")
+            seconds += 60
+        }
+        #expect(try verdicts() == ["m": .restore, "new": .restore, "old": .namespaceReplaced])
+    }
+
+    @Test func versionAboveAReinstalledReleaseIsAConflict() throws {
+        put("secrets/n/sh.helm.release.v1.shop.v12")
+        delete("secrets/n/sh.helm.release.v1.shop.v12")
+        put("secrets/n/sh.helm.release.v1.shop.v1")
+        #expect(try Array(verdicts().values) == [.reinstalled])
+    }
+
+    @Test func selectorsFollowKubectl() {
+        let labels = ["app": "web", "a.io/tier": "front"]
+        for text in ["app=web", "app == web, a.io/tier", "x!=y", "!x", "app in (db, web),x notin (y)"] {
+            #expect(LabelSelector(text)?.matches(labels) == true)
+        }
+        for text in ["app=", "app!=web", "app,x", "!app", "app notin (web)"] {
+            #expect(LabelSelector(text)?.matches(labels) == false)
+        }
+        for text in ["", "app=web,", "app in (web", "a b"] { #expect(LabelSelector(text) == nil) }
+    }
+
+    @Test func objectWhoseSuccessorWasLastSeenAliveStaysDeletedEvenWithForce() throws {
+        delete("deployments/n/web")
+        put("deployments/n/web", uid: "second")
+        states[key("deployments/n/web")] = nil
+        #expect(try verdicts(force: true) == ["web": .superseded])
+    }
+
+    @Test(arguments: [
+        ("minions/", #"{"podCIDR":"10.244.1.0/24"}"#, #"{"podCIDRs":["10.244.0.0/23"]}"#, #"{"podCIDR":"10.244.2.0/23"}"#),
+        ("minions/", #"{"podCIDRs":["fd00:1::/64"]}"#, #"{"podCIDR":"fd00:1:0::/80"}"#, #"{"podCIDR":"fd00:2::/64"}"#),
+        ("pods/n/", #"{"podIP":"10.1.0.1"}"#, #"{"podIPs":[{"ip":"10.1.0.1"}]}"#, #"{"podIP":"10.1.0.1","phase":"Failed"}"#),
+        ("services/specs/n/", #"{"clusterIP":"10.0.0.7"}"#, #"{"clusterIP":"10.0.0.7"}"#, #"{"clusterIP":"None"}"#),
+    ])
+    func addressGoesToItsLatestHolder(directory: String, old: String, same: String, other: String) throws {
+        put(directory + "old", spec: old, status: old)
+        delete(directory + "old")
+        put(directory + "other", spec: other, status: other)
+        #expect(try verdicts() == ["old": .restore])
+        put(directory + "new", spec: same, status: same)
+        #expect(try verdicts().mapValues(\.isWrite) == ["old": false])
+        delete(directory + "new")
+        #expect(try verdicts().mapValues(\.isWrite) == ["old": false, "new": true])
+    }
+
+    @Test(arguments: [
+        #"{"versions":[{"name":"v2"}]}"#, #"{"scope":"Cluster"}"#, #"{"names":{"kind":"Other"}}"#,
+        #"{"conversion":{"webhookClientConfig":{"service":{"namespace":"n","name":"gone"}}}}"#,
+    ])
+    func objectThatContradictsItsCRDIsAConflict(spec: String) throws {
+        put(Self.crd, spec: #"{"versions":[{"name":"v1"}],"scope":"Namespaced","names":{"kind":"K"}}"#)
+        put("example.com/dbs/n/db")
+        delete("example.com/dbs/n/db")
+        #expect(try verdicts() == ["db": .restore])
+        put(Self.crd, spec: spec)
+        #expect(try plan(force: true).plan.summary == "1 in conflict")
+    }
+
+    @Test(arguments: ["k8s:enc:aescbc:v1:old:x", #"{"apiVersion":"v1","kind":"Secret","metadata":{}}"#])
+    func formatThatAllOtherObjectsHaveLeftIsAConflict(value: String) throws {
+        for name in ["lost", "kept"] { write("secrets/n/" + name, value) }
+        delete("secrets/n/lost")
+        write("secrets/n/new", "k8s:enc:aescbc:v1:new:x")
+        #expect(try verdicts() == ["lost": .restore])
+        write("secrets/n/kept", "k8s:enc:aescbc:v1:new:x")
+        #expect(try plan(force: true).plan.summary == "1 in conflict")
+    }
+
+    @Test func deploymentRunsOnceItHasAsManyReadyPodsAsBeforeOrAsItAsksFor() throws {
+        let (spec, status) = (#"{"replicas":3}"#, #"{"replicas":2,"readyReplicas":2}"#)
+        put("deployments/n/web", spec: spec, status: status)
+        delete("deployments/n/web", "replicasets/n/set", "pods/n/pod")
+        put("deployments/n/web", spec: spec, status: status)
+        put("replicasets/n/set", owners: ["web"])
+        put("pods/n/stopping", owners: ["set"], kind: "ReplicaSet", marked: true, status: ready)
+        #expect(try shortfalls() == ["web 4"])
+        put("pods/n/a", owners: ["set"], kind: "ReplicaSet", status: ready)
+        put("pods/n/b", owners: ["set"], kind: "ReplicaSet")
+        #expect(try shortfalls() == ["web 1"])
+        put("deployments/n/web", spec: #"{"replicas":1}"#)
+        #expect(try shortfalls() == [])
+    }
+
+    @Test(arguments: ["True", "False"]) func jobThatIsDeletedAgainIsALossUnlessComplete(isComplete: String) throws {
+        put("cronjobs/n/nightly")
+        for _ in 0..<2 {
+            put(
+                "jobs/n/run", owners: ["nightly"], kind: "CronJob",
+                status: #"{"conditions":[{"type":"Complete","status":"\#(isComplete)"}]}"#)
+            if groups.isEmpty { delete("cronjobs/n/nightly") }
+            delete("jobs/n/run")
+            put("cronjobs/n/nightly")
+        }
+        #expect(try verdicts() == ["nightly": .present, "run": isComplete == "True" ? .cleanedUp : .deletedAgain])
+    }
+
+    /// It last ran at midnight on Thursday, 1 January 1970, and it is 3:10 on Friday.
+    @Test(arguments: [
+        (#""*/5 * * * *""#, true), (#""@daily""#, true), (#""0 3 * jan FRI""#, true), (#""0 0 15 * 5""#, true),
+        (#""@weekly""#, false),
+        (#""11-59/2 3 2 * *""#, false), (#""@daily","suspend":true"#, false),
+        (#""0 3 * * *","startingDeadlineSeconds":60"#, false),
+    ])
+    func cronJobIsNamedIfItHasMissedARun(schedule: String, isDue: Bool) throws {
+        put("cronjobs/n/c", spec: #"{"schedule":\#(schedule)}"#, status: #"{"lastScheduleTime":"1970-01-01T00:00:00Z"}"#)
+        delete("cronjobs/n/c")
+        let (plan, cluster) = try plan()
+        #expect(
+            plan.caveat(for: plan.items[0], in: cluster, now: 97_800)
+                == (isDue ? "it has missed a run, and will run at once" : nil))
+    }
+}

@@ -1,0 +1,74 @@
+import FoundationEssentials
+import GoCompat
+import History
+import Kubernetes
+import Presentation
+import Recovery
+
+/// The page's queries about bursts of deletions. A burst is identified by the log index at which it began.
+struct AccidentQueries {
+    private static let burstsPerPage = 50
+    private static let objectsPerPage = 200
+    private static let namesPerTitle = 2
+
+    let scope: UIScope
+    let search: AccidentSearch
+
+    /// The bursts from the one with the ID `start` on, newest first, and the limits of the search.
+    func list(from start: UInt64?) -> JSONValue {
+        let rest = search.bursts.drop { $0.first.index > start ?? .max }
+        return JSONValue(fields: [
+            ("items", .array(rest.prefix(Self.burstsPerPage).map(row))),
+            ("next", rest.dropFirst(Self.burstsPerPage).first.map { JSONValue("\($0.first.index)") }),
+            ("searched", JSONValue(coverage)), ("warnings", .array(warnings.map { JSONValue($0) })),
+        ])
+    }
+
+    /// The objects of one burst: each one that a request named, and then those that it took along.
+    func objects(of id: UInt64?, from start: UInt64?) throws(RecoveryError) -> JSONValue {
+        guard let burst = search.bursts.first(where: { $0.first.index == id }) else {
+            throw .rejected("the history has changed; choose Now to read it again")
+        }
+        var seen: Set<ObjectKey> = []
+        let all = burst.deletions.flatMap { $0.removals.enumerated() }.filter { seen.insert($0.element.key).inserted }
+        let rest = all.dropFirst(Int(clamping: start ?? 0))
+        let rows = rest.prefix(Self.objectsPerPage).map { offset, removal in
+            let fields: [JSONField] = [("isRoot", .bool(offset == 0)), ("index", JSONValue(removal.change.index))]
+            return JSONValue(fields: scope.item(removal.change.key, isDirectory: false) + fields)
+        }
+        return UIScope.page(rows, next: rows.count < rest.count ? JSONValue("\(rest.startIndex + rows.count)") : nil)
+    }
+
+    private var coverage: String {
+        guard scope.view.kind != .backup, let first = search.searched.first, let last = search.searched.last else {
+            return "This source has no history. Select an object to get the command that brings it back."
+        }
+        return "Searched from \(first.start.text) to \(last.end.text). Later deletions are not listed."
+    }
+
+    private var warnings: [String] {
+        let (view, now) = (scope.view, Int64(Date().timeIntervalSince1970 * 1e9))
+        var warnings = zip(search.searched, search.searched.dropFirst()).map {
+            "Deletions in the gap from \($0.end.text) to \($1.start.text) are not listed."
+        }
+        if let newest = search.bursts.first, newest.deletions.contains(where: { $0.mayBeRunning(at: now) }) {
+            warnings.append("The newest burst may still be going on. Without --until, its command follows it to its end.")
+        }
+        return warnings + view.excludedPrefixes.map { "The recorder left out the keys that begin with \(SafeText.escaped($0))." }
+    }
+
+    private func row(_ burst: Burst) -> JSONValue {
+        // The deletions that took the most along describe a burst best.
+        let names = burst.deletions.sorted { $0.removals.count > $1.removals.count }.prefix(Self.namesPerTitle).map {
+            SafeText.shortened("\($0.root.node.key.qualifiedResource) \($0.root.node.key.qualifiedName)", to: 100)
+        }
+        let title = names.joined(separator: ", ") + (names.count < burst.deletions.count ? ", …" : "")
+        let counts = SafeText.shortened(burst.counts.map { "\($0.count) \($0.resource)" }.joined(separator: ", "), to: 2000)
+        return JSONValue(fields: [
+            ("id", JSONValue(burst.first.index)), ("time", TimeText.json(burst.first.time)),
+            ("title", JSONValue(SafeText.escaped(title.utf8))), ("counts", JSONValue(SafeText.escaped(counts.utf8))),
+            ("objects", JSONValue(burst.objectCount)), ("isUndone", .bool(burst.isUndone)),
+            ("command", JSONValue(UndoAdvice(scope: scope).command(["kube", "undelete"] + burst.arguments))),
+        ])
+    }
+}
