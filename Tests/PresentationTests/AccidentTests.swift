@@ -88,9 +88,34 @@ final class AccidentTests: ObjectHistory {
         put("jobs/n/job", status: #"{"succeeded":2}"#)
         let before = states[key("jobs/n/job")]
         delete("pods/n/worker")
-        put("jobs/n/job", status: #"{"succeeded":2,"failed":1}"#)
+        put("jobs/n/job", status: #"{"succeeded":2,"conditions":[{"type":"Failed","status":"True"}]}"#)
         delete("jobs/n/job")
         #expect(try target("jobs/n/job") == before)
+    }
+
+    @Test func rolloutJustBeforeTheAccidentIsKept() throws {
+        put("pods/n/pod", owners: ["set"], kind: "ReplicaSet")
+        delete("pods/n/pod")
+        put("deployments/n/web", spec: #"{"replicas":5}"#)
+        let before = states[key("deployments/n/web")]
+        delete("deployments/n/web", "replicasets/n/set")
+        #expect(try target("deployments/n/web") == before)
+    }
+
+    @Test func podsThatTheGarbageCollectorHasYetToTakeAreNoProof() throws {
+        put("pods/n/pod", owners: ["set"], kind: "ReplicaSet")
+        delete("deployments/n/web")
+        put("deployments/n/web")
+        var (plan, cluster) = try plan()
+        cluster.written = [key("deployments/n/web")]
+        plan.compare(with: cluster)
+        #expect(try WorkloadCheck(accident(), plan).uncollected(of: plan, in: cluster).map(\.name) == ["web"])
+    }
+
+    @Test(arguments: [3, 4]) func encryptedReleaseWithHooksIsDoubtful(writes: Int) throws {
+        for number in 1...writes { write("secrets/n/sh.helm.release.v1.shop.v1", "k8s:enc:aescbc:v1:key:\(number)") }
+        delete("secrets/n/sh.helm.release.v1.shop.v1")
+        #expect(try accident().doubtfulReleases.count == writes - 3)
     }
 
     @Test func contentsOfAnEarlierNamespaceOfThatNameStayDeleted() throws {

@@ -34,9 +34,10 @@ extension Collection<ObjectKey> {
 }
 
 extension [Deletion] {
-    /// Indented lines for the largest deletions.
+    /// Indented lines for the largest deletions that are not undone.
     package var lines: [String] {
-        let shown = sorted { $0.keys.count > $1.keys.count }.prefix(count > 6 ? 5 : 6).sorted {
+        func weight(_ deletion: Deletion) -> Int { deletion.root.returnedAt == nil ? deletion.keys.count : 0 }
+        let shown = sorted { weight($0) > weight($1) }.prefix(count > 6 ? 5 : 6).sorted {
             $0.root.change.index < $1.root.change.index
         }
         return (shown.map(\.text) + (shown.count < count ? ["and \(count - shown.count) more deletions"] : [])).map { "  " + $0 }
@@ -83,7 +84,7 @@ extension UndeletePlan.Item {
         case .rescue: ("rescue", "it is terminating, and gets its state from before the deletion")
         case .adopt: ("adopt", "it gets its owner reference back")
         case .present: ("present", nil)
-        case .regenerated: ("skip", "its controller makes a new one")
+        case .regenerated: ("skip", "it is left to its controller")
         case .cleanedUp: ("skip", "it came back, and its controller has cleaned it up")
         case .transient: ("skip", "it was created and deleted during the accident; if you need it, undelete it by name")
         case .superseded:

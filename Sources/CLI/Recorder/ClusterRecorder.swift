@@ -29,8 +29,8 @@ package final class ClusterRecorder {
     private let directory: RecordingDirectory
     private var store: RecordingStore?
     private var needsListing = false
-    /// Set when a comparison in the background has failed, until one has succeeded.
-    private var comparesFirst = false
+    /// Set when a comparison has found a difference, until one has succeeded. Meanwhile no watch starts, and no gap is accepted.
+    private var isContradicted = false
     private var mismatches = Mismatches()
     private var hasFollowed = false
     /// Set when several watches have gained nothing over one.
@@ -74,12 +74,10 @@ package final class ClusterRecorder {
                 defer { delay = backoff }
                 let store = try synchronize(with: source, head)
                 report("recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
-                (hasFollowed, comparesFirst, reportedFailures, mismatches) = (true, false, [], Mismatches())
+                (hasFollowed, isContradicted, reportedFailures, mismatches) = (true, false, [], Mismatches())
                 do { try follow(source, into: store) } catch RecorderError.unrecordable(let reason) {
-                    try store.comparison?.finish()
-                    store.comparison = nil
+                    try store.confirm()
                     report("\(reason); listing the keys again")
-                    try store.writeLog()
                     try self.store.take()?.close()
                     needsListing = true
                 }
@@ -91,11 +89,11 @@ package final class ClusterRecorder {
         try store.take()?.close()
     }
 
-    /// Unconfirmed changes stay readable while etcd is unreachable, unless their comparison has failed.
+    /// Unconfirmed changes stay in the log, and the next attempt resumes after them.
     private func endAttempt() throws {
         guard let store else { return }
         guard store.comparison != nil else { return try commit(store) }
-        if comparesFirst { try store.discardUnconfirmed() } else { try store.writeLog() }
+        try store.writeLog()
         try self.store.take()?.close()
     }
 
@@ -103,7 +101,10 @@ package final class ClusterRecorder {
         var text = "\(endpoint.hostHeader): \(error)"
         switch error {
         case is CancellationError: return
-        case RecorderError.unconfirmed: comparesFirst = true
+        case RecorderError.contradicted(_, let kept):
+            isContradicted = true
+            do { try store?.discard(after: kept) } catch { try handle(error, of: endpoint) }
+            try store.take()?.close()
         case StorageError.diskFull, StorageError.locked:
             // Without its archiver, a paused recorder gives up none of its history.
             try store.take()?.close()
@@ -152,22 +153,21 @@ package final class ClusterRecorder {
 
     /// Returns a store whose keys are those of the cluster at the store's revision, or whose `comparison` will tell.
     private func synchronize(with source: EtcdSource, _ head: EtcdSource.Head) throws -> RecordingStore {
-        try store?.discardUnconfirmed()
         var (mayContinue, wasEqual) = (false, false)
         if let store, store.timeline.cluster.value == head.cluster, store.revision <= head.revision {
-            if !comparesFirst, !needsListing, try source.countKeys(at: store.revision) == store.keyCount() {
-                store.comparison = try BackgroundComparison(of: store, with: source, isStopping: isStopping)
-                return store
-            }
-            var comparison = try ListingComparison(store)
             // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's deletions.
-            let isRetained = try source.list(at: store.revision) {
-                if isStopping() { throw CancellationError() }
-                try comparison.add($0)
+            let count = try source.countKeys(at: store.revision)
+            if try count == store.keyCount() {
+                store.comparison = try BackgroundComparison(of: store, with: source, isStopping: isStopping)
+                if !isContradicted, !needsListing { return store }
+                do {
+                    try store.commit()
+                    wasEqual = true
+                } catch RecorderError.contradicted(_, store.index) { store.comparison = nil }
             }
-            wasEqual = isRetained && comparison.isEqual
+            if count != nil { isContradicted = !wasEqual }
             if wasEqual, !needsListing { return store }
-            mayContinue = isRetained ? wasEqual : !comparison.isContradicted && !mismatches.contains(source.url.hostHeader)
+            mayContinue = wasEqual || !isContradicted && !mismatches.contains(source.url.hostHeader)
         }
         if store != nil, !mayContinue { try confirmMismatch(of: source) }
         try replaceState(from: source, mayContinue: mayContinue, wasEqual: wasEqual)
@@ -187,7 +187,7 @@ package final class ClusterRecorder {
     /// - Parameter wasEqual: Whether the cluster has just shown the recorded keys at the recorded revision.
     private func replaceState(from source: EtcdSource, mayContinue: Bool, wasEqual: Bool) throws {
         if mayContinue { try store?.retainListing() }
-        var comparison = mayContinue ? try store.map(ListingComparison.init) : nil
+        var comparison = mayContinue ? try store.map { try ListingComparison($0, at: $0.revision) } : nil
         // It would remove history to make room for the listing's temporary files.
         store?.stopArchiver()
         let listed = Result {
@@ -195,11 +195,18 @@ package final class ClusterRecorder {
         }
         let isContinued = comparison.take().map { wasEqual ? !$0.isContradicted : $0.mayBeSuccessor } == true
         let old = store.map { (timeline: $0.timeline, index: $0.index, revision: $0.revision, archiver: $0.archiverStatus) }
+        let wasConfirmed = store?.isConfirmed ?? true
         try store.take()?.close()
         let listing = try listed.get()
         guard let old else { return try directory.startTimeline(with: listing, ending: nil) }
         // Each report precedes its change, so that a kill cannot hide one.
         if isContinued, listing.head.revision > old.revision {
+            if !wasConfirmed {
+                let reopened = try openStore()
+                try reopened.confirm()
+                try reopened.commit()
+                try store.take()?.close()
+            }
             if let path = try directory.preserveState(at: old.index, of: old.timeline) {
                 report("the history cannot restore revision \(old.revision), so its keys are saved in \(path)")
             }
@@ -208,7 +215,7 @@ package final class ClusterRecorder {
             status.noteGap()
         } else {
             if mayContinue { try confirmMismatch(of: source) }
-            let isArchived = old.archiver.destinations.allSatisfy { $0.lag == 0 && $0.isRestorable }
+            let isArchived = old.archiver.destinations.allSatisfy { wasConfirmed && $0.lag == 0 && $0.isRestorable }
             report(
                 "new timeline: the cluster was restored, or is another one. The recording up to revision \(old.revision) "
                     + "stays in \(directory.path(ofEnded: old.timeline))"
@@ -261,7 +268,7 @@ package final class ClusterRecorder {
 
     /// Continues the comparison, and compacts when that is due.
     private func maintain(_ store: RecordingStore, checkingWith source: EtcdSource) throws {
-        if try store.comparison?.advance() == true { store.comparison = nil }
+        if try store.comparison?.advance() == true { try store.confirm() }
         guard store.comparison == nil, WallClock.monotonic - compactedAt >= Self.compactionInterval else { return }
         compactedAt = WallClock.monotonic
         try store.compact()

@@ -13,6 +13,7 @@ struct Listing {
 
     let builder: DirectoryBuilder
     let head: EtcdSource.Head
+    let isExcluding: Bool
     private let time = WallClock.systemTime
     private let sorter: RevisionSorter
     private var leases: [(id: Int64, seconds: Int64)] = []
@@ -20,7 +21,7 @@ struct Listing {
     /// - Parameter inspect: Receives the keys in byte order.
     init(of source: EtcdSource, in directory: String, isStopping: () -> Bool, inspect: (KeyValue) throws -> Void) throws {
         builder = try DirectoryBuilder(ignoringContentsOf: directory)
-        head = try source.head()
+        (head, isExcluding) = (try source.head(), !source.excluded.all.isEmpty)
         let sorter = try RevisionSorter(builder.scratch + "/listing.db")
         self.sorter = sorter
         var (ids, bytes, checkedBytes) = (Set<Int64>(), 0, 0)
@@ -37,7 +38,7 @@ struct Listing {
             Failpoint.hit("record.listed-key")
         }
         guard isComplete else { throw RecorderError.interrupted("revision \(head.revision) was compacted during its listing") }
-        if !source.excluded.all.isEmpty { try sorter.add(source.excluded.state(at: head.revision, after: nil)) }
+        if isExcluding { try sorter.add(source.excluded.state(at: head.revision, after: nil)) }
         let sorted = ids.sorted()
         for start in stride(from: 0, to: sorted.count, by: Self.concurrentLookups) {
             if isStopping() { throw CancellationError() }

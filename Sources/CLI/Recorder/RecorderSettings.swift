@@ -1,5 +1,6 @@
 import HTTPTransport
 import HistoryStore
+import Raft
 import Recovery
 import TLS
 
@@ -20,16 +21,16 @@ package struct RecorderSettings: Sendable {
 enum RecorderError: Error, CustomStringConvertible {
     case interrupted(String)
     case needsFragments
-    /// The comparison in the background has found a difference, or its revision was compacted.
-    case unconfirmed(after: Int64)
+    /// A comparison has found a difference, so the entries after `keeping` are another cluster's.
+    case contradicted(at: Int64, keeping: Index)
     /// The next revision cannot be recorded as etcd has it, so that only a new listing gets past it.
     case unrecordable(String)
 
     var description: String {
         switch self {
         case .interrupted(let text), .unrecordable(let text): text
-        case .unconfirmed(let revision):
-            "it does not have the recorded keys at revision \(revision), so later changes are discarded"
+        case .contradicted(let revision, _):
+            "it does not have the recorded keys at revision \(revision), so its changes are discarded"
         case .needsFragments: "a response is too large without fragments"
         }
     }

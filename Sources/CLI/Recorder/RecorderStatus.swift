@@ -19,6 +19,7 @@ package final class RecorderStatus: HTTPResponder, Sendable {
         var isOpened = false
         /// Whether a reading has been reached since the last interruption.
         var isFollowing = false
+        var isHistoryInterrupted = false
         var gaps: UInt64 = 0
         var timelines: UInt64 = 0
         var archiver = ArchiverStatus()
@@ -44,10 +45,11 @@ package final class RecorderStatus: HTTPResponder, Sendable {
 
     func noteRecorded(by store: RecordingStore) {
         let (revision, confirmed, archiver) = (store.loggedRevision, store.committedRevision, store.archiverStatus)
-        let isComparing = store.comparison != nil
+        let (isConfirmed, isHistoryInterrupted) = (store.isConfirmed, store.isHistoryInterrupted)
         state.withLock { state in
             (state.revision, state.confirmedRevision, state.archiver) = (revision, confirmed, archiver)
-            while !isComparing, let first = state.readings.first, first.revision <= confirmed {
+            state.isHistoryInterrupted = isHistoryInterrupted
+            while isConfirmed, let first = state.readings.first, first.revision <= confirmed {
                 (state.currentAt, state.isFollowing) = (state.readings.removeFirst().time, true)
             }
         }
@@ -67,6 +69,9 @@ package final class RecorderStatus: HTTPResponder, Sendable {
         case "/metrics": break
         case "/readyz" where !now.isFollowing || lag > Self.maxReadyLagSeconds:
             let text = "the recording is not known to be current; read the recorder's log\n"
+            return exchange.respond(.serviceUnavailable, .text, body: ByteBuffer(string: text))
+        case "/readyz" where now.isHistoryInterrupted:
+            let text = "the history cannot be written; read the recorder's log\n"
             return exchange.respond(.serviceUnavailable, .text, body: ByteBuffer(string: text))
         case "/readyz", "/livez": return exchange.respond(.ok, .text, body: ByteBuffer(string: "ok\n"))
         default: return exchange.respond(.notFound, .text)

@@ -10,6 +10,9 @@ import StorageFiles
 
 /// The locked data directory of a recorder, and the two ways in which a listing becomes its state. The store must be closed for both.
 final class RecordingDirectory {
+    /// Begins the origin of a recording whose `ExcludedPrefixes.key` is its own, and not that of a restored cluster.
+    static let excludingOrigin = "recorded with --exclude-prefix"
+
     let files: DataDirectory
     /// Keeps out a second recorder even while there is no `member`.
     private let descriptor: Int32
@@ -42,7 +45,8 @@ final class RecordingDirectory {
 
     func startTimeline(with listing: Listing, ending old: Timeline?) throws {
         let (cluster, member) = (MemberID(listing.head.cluster), MemberID(.random(in: 1 ... .max)))
-        let identity = Identity(member: member, cluster: cluster, origin: "recorded from revision \(listing.head.revision) on")
+        let origin = "\(listing.isExcluding ? Self.excludingOrigin : "recorded") from revision \(listing.head.revision) on"
+        let identity = Identity(member: member, cluster: cluster, origin: origin)
         try listing.builder.build { (new: DataDirectory) throws(StorageError) in
             let start = try listing.write(to: new.stateDatabase, after: 0, member: member, timeline: .random(in: 2 ... .max))
                 .applied

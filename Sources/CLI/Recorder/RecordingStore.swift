@@ -21,8 +21,6 @@ final class RecordingStore {
         let error = Mutex<StorageError?>(nil)
     }
 
-    /// Without a client, the history would attribute each change to the cluster itself.
-    private static let client = Array("unknown".utf8)
     private static let commitNanoseconds = HistorySettings.second / 5
     private static let checkpointNanoseconds = 5 * HistorySettings.second
     private static let sweepNanoseconds = HistorySettings.second / 10
@@ -38,8 +36,10 @@ final class RecordingStore {
     let excluded: ExcludedPrefixes
     /// The last revision in the log, which may be unconfirmed.
     private(set) var loggedRevision: Int64
-    /// Unless it succeeds, only `writeLog`, `discardUnconfirmed` and `close` may follow.
+    /// It must not be removed once `record` has been called, except by `confirm`.
     var comparison: BackgroundComparison?
+    /// Whether the log had unconfirmed entries when it was opened. They are applied in memory.
+    private var hasUnconfirmedTail: Bool
     private let directory: DataDirectory
     private let log: LogStore
     private let writer: StateWriter
@@ -75,10 +75,13 @@ final class RecordingStore {
         ) { if case .history(let text, _) = $0 { report(text) } }
         (machine.isRecording, writer.history) = (true, archiver.writer)
         try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: confirmed)
-        (nextCompaction, loggedRevision) = (machine.revisions.current, machine.revisions.current)
-        excluded = try ExcludedPrefixes(storedIn: reader)
+        nextCompaction = machine.revisions.current
+        let isExcluding = log.identity.origin.hasPrefix(RecordingDirectory.excludingOrigin)
+        excluded = isExcluding ? try ExcludedPrefixes(storedIn: reader) : ExcludedPrefixes()
+        try LogReplay.run(LogContents(log.connection), machine, upTo: log.tail.position.index)
+        (loggedRevision, hasUnconfirmedTail) = (machine.revisions.current, machine.hasChanges)
         archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
-        archiver.archive(upTo: machine.applied.index.value)
+        archiver.archive(upTo: confirmed.value)
         archiver.start()
     }
 
@@ -90,6 +93,10 @@ final class RecordingStore {
 
     var revision: Int64 { machine.revisions.current }
     var committedRevision: Int64 { writer.state.revisions.current }
+    var committedIndex: Index { machine.flushed.index }
+    var isConfirmed: Bool { comparison == nil && !hasUnconfirmedTail }
+    /// Whether the history lacks the last flush.
+    var isHistoryInterrupted: Bool { archiver.writer.progress.isInterrupted }
     var committedTime: Int64 { writer.state.time }
     var index: Index { machine.applied.index }
     var timeline: Timeline { Timeline(cluster: log.identity.cluster, number: machine.timeline) }
@@ -104,25 +111,27 @@ final class RecordingStore {
     }
 
     /// The number of keys that come from etcd.
-    func keyCount() throws -> Int64 { try machine.keyCount() - (exclusionState() == nil ? 0 : 1) }
+    func keyCount(at revision: Int64 = 0) throws -> Int64 {
+        var request = RangeRequest(KeyRange([0], .open))
+        (request.revision, request.isCountOnly) = (revision, true)
+        guard case .range(let result) = try machine.read(.range(request)).get() else { return 0 }
+        return result.count - (excluded.all.isEmpty ? 0 : 1)
+    }
 
-    private func exclusionState() throws -> KeyValue? {
-        guard case .range(let result) = try machine.read(.range(RangeRequest(KeyRange(ExcludedPrefixes.key)))).get() else {
-            return nil
-        }
+    func state(of key: [UInt8], at revision: Int64 = 0) throws -> KeyValue? {
+        var request = RangeRequest(KeyRange(key))
+        request.revision = revision
+        guard case .range(let result) = try machine.read(.range(request)).get() else { return nil }
         return result.keyValues.first
     }
 
-    func keys(withValues: Bool) throws -> StoredKeys {
-        try commit()
-        return StoredKeys(reader, withValues: withValues)
-    }
+    func flushedKeys(withValues: Bool) -> StoredKeys { StoredKeys(reader, withValues: withValues) }
 
-    /// After `RecorderError.unrecordable`, only `writeLog` and `close` may follow.
+    /// After `RecorderError.unrecordable`, nothing may be recorded or committed.
     func record(_ built: RevisionBuilder, leaseSeconds: (Int64) throws -> Int64) throws {
         var built = built
         // A revision must change a key.
-        if built.hasExcludedKeys { try built.put(excluded.state(at: built.revision, after: exclusionState())) }
+        if built.hasExcludedKeys { try built.put(excluded.state(at: built.revision, after: state(of: ExcludedPrefixes.key))) }
         for put in built.puts where put.lease != 0 && machine.seconds(ofLease: put.lease) == nil {
             try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
         }
@@ -157,7 +166,7 @@ final class RecordingStore {
 
     @discardableResult
     private func apply(_ command: MVCCCommand) throws -> AppliedOutcome {
-        try apply(MVCCCodec.encode(command, time: WallClock.systemTime, client: Self.client, request: 0))
+        try apply(MVCCCodec.encode(command, time: WallClock.systemTime, client: StoreView.recorderClient, request: 0))
     }
 
     private func apply(_ payload: EntryPayload) throws -> AppliedOutcome {
@@ -169,7 +178,7 @@ final class RecordingStore {
 
     func writeLog() throws {
         committedAt = WallClock.monotonic
-        let commit = comparison == nil ? pending.last?.index ?? min(index, log.tail.position.index) : log.committed
+        let commit = isConfirmed ? pending.last?.index ?? min(index, log.tail.position.index) : log.committed
         guard !pending.isEmpty || commit > log.committed else { return }
         try Self.requireSpace(at: directory.member)
         guard MarkerFile.recording.exists(in: directory) else { throw StorageError.removed(file: directory.member) }
@@ -178,20 +187,26 @@ final class RecordingStore {
         loggedRevision = pendingRevision ?? loggedRevision
     }
 
-    /// Removes the entries of a comparison that did not succeed. It must precede `record`.
-    func discardUnconfirmed() throws {
-        let confirmed = max(log.committed, machine.flushed.index)
-        if log.tail.position.index > confirmed { try log.write(nil, truncateFrom: confirmed.next, []) }
+    /// Commits the unconfirmed entries in the log. It first waits for the comparison, if there is one.
+    func confirm() throws {
+        try writeLog()
+        try comparison?.finish()
+        (comparison, hasUnconfirmedTail) = (nil, false)
+        try writeLog()
+    }
+
+    /// Removes unconfirmed entries. Only `close` may follow.
+    func discard(after kept: Index) throws {
+        if log.tail.position.index > kept { try log.write(nil, truncateFrom: kept.next, []) }
     }
 
     var isCommitDue: Bool { WallClock.monotonic - committedAt >= Self.commitNanoseconds }
 
     /// Makes the recorded revisions durable and visible to other processes, and continues the compactions.
-    /// It first waits for the comparison.
+    /// It first waits for the comparison. Without one, unconfirmed entries stay so.
     func commit() throws {
-        if comparison != nil { try writeLog() }
-        try comparison?.finish()
-        comparison = nil
+        if comparison != nil { try confirm() }
+        guard isConfirmed else { return try writeLog() }
         if let error = corruption.error.withLock({ $0 }) { throw error }
         try Self.requireSpace(at: directory.member)
         try writeLog()

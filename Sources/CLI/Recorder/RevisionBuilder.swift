@@ -6,6 +6,8 @@ import Recovery
 struct RevisionBuilder {
     /// From this many deletions on, adjacent keys are joined to ranges, so that a large range deletion needs no memory.
     private static let maxSingleDeletions = 128
+    /// The same during a comparison, for which the joining has to wait.
+    private static let maxUnconfirmedDeletions = 10_000
     private static let maxBytes = 64 << 20
 
     let revision: Int64
@@ -30,11 +32,15 @@ struct RevisionBuilder {
 
     mutating func delete(_ key: [UInt8], in store: RecordingStore) throws {
         deletions += 1
+        let limit = store.isConfirmed ? Self.maxSingleDeletions : Self.maxUnconfirmedDeletions
         // A range could include a key that this revision has just created.
-        if deletions > Self.maxSingleDeletions, case .delete(let last)? = operations.last, let end = last.range.upperBound,
+        if deletions > limit, case .delete(let last)? = operations.last, let end = last.range.upperBound,
             case let between = KeyRange(end, .before(key)), !puts.contains(where: { between.contains($0.key) })
         {
-            if stored == nil { stored = try store.keys(withValues: false) }
+            if stored == nil {
+                try store.commit()
+                stored = store.flushedKeys(withValues: false)
+            }
             if try stored?.first(from: end)?.key == key {
                 operations[operations.count - 1] = .delete(DeleteRequest(KeyRange(last.range.start, .before(key + [0]))))
                 return

@@ -35,21 +35,29 @@ struct StoredKeys {
 
 /// Compares a listing of the cluster with the recorded keys. A cluster ID proves nothing: a restore with the same flags keeps it.
 struct ListingComparison {
+    let revision: Int64
+    private unowned let store: RecordingStore
     private var stored: StoredKeys
-    private let revision: Int64
     private let storedCount: Int64
     /// The listed keys that existed at the recorded revision.
     private var survivors: Int64 = 0
     private(set) var isContradicted = false
 
-    init(_ store: RecordingStore) throws {
-        (stored, revision, storedCount) = (try store.keys(withValues: true), store.revision, try store.keyCount())
+    /// The store must not flush a revision meanwhile.
+    init(_ store: RecordingStore, at revision: Int64) throws {
+        (self.store, self.revision) = (store, revision)
+        (stored, storedCount) = (store.flushedKeys(withValues: true), try store.keyCount(at: revision))
+    }
+
+    private mutating func recordedState(of key: [UInt8]) throws -> KeyState? {
+        guard revision == store.committedRevision else { return try store.state(of: key, at: revision).map { KeyState($0) } }
+        return try stored.first(from: key).flatMap { $0.key == key ? $0.state : nil }
     }
 
     mutating func add(_ listed: KeyValue) throws {
         guard listed.created <= revision, !isContradicted else { return }
         survivors += 1
-        guard let found = try stored.first(from: listed.key), found.key == listed.key, let old = found.state else {
+        guard let old = try recordedState(of: listed.key) else {
             isContradicted = true
             return
         }

@@ -1,4 +1,6 @@
 import Glibc
+import Raft
+import RaftLog
 import StateTransfer
 import StorageFiles
 
@@ -49,19 +51,23 @@ package enum Backup {
     }
 }
 
+extension LogContents {
+    /// For a recording, the last entry that no comparison can discard.
+    var confirmed: Index { max(hardState.commit, compactionPoint.position.index) }
+
+    /// For a copy that applies the entries up to `index`.
+    func requireConfirmed(upTo index: Index, in directory: DataDirectory) throws(StorageError) {
+        guard MarkerFile.recording.exists(in: directory), try min(index, last()) > confirmed else { return }
+        throw .rejected(
+            "\(directory.path) has unconfirmed changes after index \(confirmed); run the recorder until it is ready, or omit "
+                + "them with etcliteutl backup or replay --to \(confirmed)")
+    }
+}
+
 extension DirectoryReader {
     /// The entries that a recorder has logged since a reconnect, while its comparison is unfinished. `tree.db` has all others.
     var unconfirmedTail: UncommittedTail? {
-        guard MarkerFile.recording.exists(in: directory) else { return nil }
-        return UncommittedTail(
-            committed: max(log.hardState.commit, log.compactionPoint.position.index), last: tail.position.index)
-    }
-
-    /// For a copy that would apply those entries.
-    func requireConfirmed() throws(StorageError) {
-        guard unconfirmedTail != nil else { return }
-        throw .rejected(
-            "\(directory.path) ends with unconfirmed changes; run the recorder until it is ready, or use etcliteutl backup")
+        MarkerFile.recording.exists(in: directory) ? UncommittedTail(committed: log.confirmed, last: tail.position.index) : nil
     }
 }
 

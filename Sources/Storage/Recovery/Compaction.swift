@@ -33,7 +33,7 @@ package enum Compaction {
         }
         let built = try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) in
-                try source.requireConfirmed()
+                try source.log.requireConfirmed(upTo: source.committed, in: directory)
                 let before = try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
                 try before.require(source.stateReader.state(), file: directory.stateDatabase)
                 let expected = try source.currentState(progress).state

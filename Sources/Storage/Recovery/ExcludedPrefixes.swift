@@ -44,12 +44,12 @@ package struct ExcludedPrefixes: Equatable, Sendable, CustomStringConvertible {
 
     package var description: String { all.isEmpty ? "nothing" : all.map { SafeText.escaped($0) }.joined(separator: ", ") }
 
-    /// Whether the recorder leaves out a key. A cluster that was restored from a recording has `Self.key` too.
-    package func contains(_ key: [UInt8]) -> Bool { key == Self.key || all.contains { key.starts(with: $0) } }
+    /// Whether the recorder leaves out a key. Without prefixes, the `Self.key` of a restored cluster is an ordinary key.
+    package func contains(_ key: [UInt8]) -> Bool { all.contains { key == Self.key || key.starts(with: $0) } }
 
     /// Disjoint ranges of the keys that the recorder leaves out.
     package var ranges: [KeyRange] {
         let ranges = all.map { KeySelection(.v3, prefix: $0).range }
-        return ranges.contains { $0.contains(Self.key) } ? ranges : ranges + [KeyRange(Self.key)]
+        return all.isEmpty || ranges.contains { $0.contains(Self.key) } ? ranges : ranges + [KeyRange(Self.key)]
     }
 }

@@ -22,6 +22,8 @@ package struct Replay: Sendable {
         package let uncommittedTail: UncommittedTail?
         /// The errors of the source's files that were not used.
         package let skipped: [StorageError]
+        /// Warnings for the operator.
+        package var notices: [String] = []
 
         package var start: HistoryReplay.Start { replay.start }
         package var replayed: UInt64 { replay.replayed }
@@ -48,7 +50,6 @@ package struct Replay: Sendable {
         let directory = try ReadOnlyOpen.directory(path)
         return try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) -> Report in
-                if MarkerFile.recording.exists(in: directory) { try (try? DirectoryReader(directory))?.requireConfirmed() }
                 guard let to else { return try rebuild(directory, in: target, named: new, progress) }
                 return try fork(ReplaySource(directory, progress: progress), at: to, in: target, named: new)
             }, beforeRename: { Failpoint.hit("replay.before-rename") })
@@ -59,6 +60,7 @@ package struct Replay: Sendable {
     {
         try ReadOnlyOpen.requireStopped(directory)
         let source = try ReplaySource(directory, progress: progress)
+        try source.log.requireConfirmed(upTo: source.log.last(), in: directory)
         let replayed = try source.rebuild(in: target)
         Failpoint.hit("replay.tree-made")
         let (applied, last) = (replayed.state.applied.index, try source.log.last())
@@ -80,6 +82,8 @@ package struct Replay: Sendable {
     {
         let replayed = try source.buildState(at: moment, in: space, path: target.stateDatabase)
         Failpoint.hit("replay.tree-made")
+        try source.log.requireConfirmed(upTo: replayed.state.applied.index, in: source.directory)
+        let notices = try ExcludedPrefixes.notices(forFile: target.stateDatabase)
         let reader = try StateReader(path: target.stateDatabase, as: .immutable)
         let old = source.log.identity
         let member = try reader.members().first { $0.id == old.member }
@@ -94,6 +98,6 @@ package struct Replay: Sendable {
         _ = try BackupFile.startCluster(in: target, from: source.directory.path, as: options)
         return Report(
             directory: name, replay: replayed, identity: options.identity, uncommittedTail: nil,
-            skipped: source.unreadable + replayed.skipped)
+            skipped: source.unreadable + replayed.skipped, notices: notices)
     }
 }

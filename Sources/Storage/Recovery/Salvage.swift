@@ -40,7 +40,7 @@ package struct Salvage: Sendable {
         do throws(StorageError) {
             salvaged = try StateSalvage(
                 source.file, log: source.log, history: source.history, scratch: work + "/rows.db", progress: progress
-            ).write(to: backup, mayDropAuth: mayDropAuth)
+            ).write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
             try FileOperations.remove(work + "/rows.db")
         } catch {
             guard source.canReplay else { throw RecoveryError(error) }
@@ -63,6 +63,8 @@ private struct Source {
     let file: String
     private(set) var log: LogContents?
     private(set) var history: RecordedHistory?
+    /// Set for a recording that ends with unconfirmed changes.
+    private(set) var confirmed: Index?
     private(set) var canReplay = false
     private(set) var problems: [String] = []
     private(set) var notices: [String] = []
@@ -84,6 +86,10 @@ private struct Source {
         }
         do { try openHistory(directory, progress) } catch { notices.append("the history is not used: \(error)") }
         canReplay = canReplay || log?.compactionPoint == .origin
+        if let log, MarkerFile.recording.exists(in: directory), (try? log.last()) != log.confirmed {
+            (confirmed, canReplay) = (log.confirmed, false)
+            notices.append("the unconfirmed changes after index \(log.confirmed) are omitted")
+        }
     }
 
     private mutating func openHistory(_ directory: DataDirectory, _ progress: ProgressReport?) throws(StorageError) {

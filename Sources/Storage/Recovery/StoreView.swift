@@ -30,6 +30,9 @@ package final class StoreView {
         package var removed = 0
     }
 
+    /// The client of a recording's changes. Without one, the history would attribute them to the cluster itself.
+    package static let recorderClient = Array("unknown".utf8)
+
     package let path: String
     package let kind: Kind
     /// Whether a server had the directory open.
@@ -188,8 +191,20 @@ package final class StoreView {
         return found
     }
 
+    private var mayBeRecording: Bool {
+        guard let window = changes.windows.last else { return true }
+        var client = Self.recorderClient
+        try? changes.visitChanges(of: KeySelection(.v3, prefix: []), after: window.start.index, upTo: window.end.index) {
+            client = $0.client
+            return false
+        }
+        return client == Self.recorderClient
+    }
+
     /// An archive without a readable base snapshot still has the key among its changes, if an excluded key has changed.
     private func exclusionState() -> KeyState? {
+        // Reading a base snapshot is slow, and the archive of a cluster needs none.
+        guard kind != .archive || mayBeRecording else { return nil }
         let key = ExcludedPrefixes.key
         do { return try state(of: key, in: .v3, at: lastIndex) } catch {
             do {

@@ -137,7 +137,9 @@ def files(name):
 def namespace(name):
     claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}
     job = manifest("batch/v1", "Job", "import", spec={"completions": 4, "backoffLimit": 0, "template": template("import", restartPolicy="Never")})
-    others = [workload("StatefulSet", "db", replicas=2, volumeClaimTemplates=[claim]), workload("DaemonSet", "agent"), job]
+    # This one counts a deleted Pod only when that has stopped, which is after the rescue.
+    late = manifest("batch/v1", "Job", "late", spec=job["spec"] | {"podReplacementPolicy": "Failed", "template": template("late", restartPolicy="Never")})
+    others = [workload("StatefulSet", "db", replicas=2, volumeClaimTemplates=[claim]), workload("DaemonSet", "agent"), job, late]
     run(f"kubectl create namespace {name} && kubectl create --validate=false -n {name} -f {write(WORK / f'{name}.yaml', application() + others)}")
 
     def status():
@@ -149,7 +151,7 @@ def namespace(name):
 
     complete(1)
     complete(2)
-    yield f"kubectl delete --wait=false namespace {name}", 7, "namespaces,statefulsets,daemonsets,jobs,pvc"
+    yield f"kubectl delete --wait=false namespace {name}", 8, "namespaces,statefulsets,daemonsets,jobs,pvc"
     assert status()["succeeded"] == 2 and not status().get("failed") and not status().get("conditions"), status()
     complete(3)
     complete(4)

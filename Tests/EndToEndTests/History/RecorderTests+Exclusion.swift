@@ -3,7 +3,7 @@ import Recovery
 import Testing
 
 extension RecorderTests {
-    private static let excluding = ["--exclude-prefix", "/s/", "--exclude-prefix", "/s/nested", "--exclude-prefix", "t"]
+    private static let excluding = ["--exclude-prefix", "/s/", "--exclude-prefix", "/s/nested,t"]
 
     private func expectIncludedKeys(at revision: Int64) throws {
         let recorded = try recordedKeys(at: revision).filter { !$0.hasPrefix(ExcludedPrefixes.keyName) }
@@ -45,6 +45,34 @@ extension RecorderTests {
         #expect(try StoreView(directory).excludedPrefixes.count == 2)
     }
 
+    @Test("Without exclusions, the list of prefixes in a restored cluster is an ordinary key")
+    func restoredClusterKeepsItsPrefixes() throws {
+        try startEtcd()
+        try write(put(ExcludedPrefixes.keyName, "/s/"))
+        for operation in [put("a"), put("b"), delete(ExcludedPrefixes.keyName)] {
+            recorder?.kill()
+            try write(operation)
+            try record()
+            try catchUp()
+            #expect(try recordedKeys() == etcdKeys() && metric("timelines_total") == 0, "\(log)")
+        }
+    }
+
+    @Test("A revert to a backup neither deletes the excluded keys nor writes the list of prefixes")
+    func revertLeavesExcludedKeys() throws {
+        try startEtcd()
+        try write(put("/a"), put("/s/a"))
+        try record(Self.excluding)
+        try catchUp()
+        try tool("backup", directory, testDir("backup.db"))
+        try write(delete("/a"), put("/b"), put("/s/b"))
+        let run = try Run(
+            Program.client,
+            ["revert", "", "--source", testDir("backup.db"), "--force", "--yes", "--endpoints", etcd.clientURL])
+        #expect(run.succeeded, "\(run.text)")
+        #expect(try etcdKeys().map { $0.prefix { $0 != " " } } == ["/a", "/s/a", "/s/b"])
+    }
+
     @Test("Every copy of a recording names the excluded prefixes, which a restart cannot change")
     func copiesNameExcludedPrefixes() throws {
         try startEtcd()
@@ -58,6 +86,11 @@ extension RecorderTests {
         for command in ["backup", "export"] {
             outputs.append(try tool(command, directory, testDir(command + ".db")))
             outputs.append(try tool("restore", testDir(command + ".db"), "--data-dir", testDir(command)))
+        }
+        outputs.append(try tool("replay", directory, "--to", "@2", "--into", testDir("replayed")))
+        outputs.append(try tool("diff", directory, "--v3", "/s/", "--from", "@2"))
+        for command in ["history", "get", "ls"] {
+            outputs.append(try Program.etcliteutl(command, directory, "--v3", "/s/a").text)
         }
         for output in outputs { #expect(output.contains("begin with /s/, t are missing"), "\(output)") }
         func prefixes(of name: String) throws -> [String] {

@@ -93,7 +93,7 @@ final class RecorderTests {
         let decoder = JSONDecoder()
         decoder.keyDecodingStrategy = .convertFromSnakeCase
         let text = try tool("ls", source ?? directory, "--v3", "--json", "--at", revision.map { "@\($0)" } ?? "now")
-        return try text.components(separatedBy: "\n").dropLast().map { line in
+        return try text.components(separatedBy: "\n").dropLast().filter { !$0.hasPrefix("note: ") }.map { line in
             let key = try #require(try? decoder.decode(Key.self, from: Data(line.utf8)), "\(line)")
             let lease = Int(key.lease ?? "0", radix: 16) ?? -1
             return "\(key.key) \(key.value) \(key.createRevision) \(key.modRevision) \(key.version) \(lease)"

@@ -35,6 +35,7 @@ struct ReplayCommand: ParsableCommand {
         let report = try Remedy.suggesting(for: target.directory) {
             try replay.run(target.directory, into: into, progress: common.progressReporter())
         }
+        for notice in report.notices { Output.standardError("note: \(notice)") }
         for error in report.skipped { Output.standardError("note: not used: \(error)") }
         if common.json {
             return Output.print(json: MergedJSON(first: ReplayJSON(report), second: ReplayResultJSON(report.replay)))

@@ -50,7 +50,9 @@ struct RecordCommand: ParsableCommand {
     var password: String?
 
     @Option(
-        help: ArgumentHelp("Leave out the keys with this prefix, such as /registry/secrets/. Repeatable.", valueName: "prefix"))
+        help: ArgumentHelp(
+            "Leave out the keys with these comma-separated prefixes, such as /registry/secrets/. Repeatable.", valueName: "prefix"
+        ))
     var excludePrefix: [String] = []
 
     @Option(help: ArgumentHelp("How long each change is kept, deleted secrets included.", valueName: "duration"))
@@ -111,10 +113,12 @@ struct RecordCommand: ParsableCommand {
             if let password = password ?? variable("PASSWORD") { settings.user = (user, password) }
             guard settings.user != nil else { throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD") }
         }
-        guard excludePrefix.allSatisfy({ !$0.isEmpty && !$0.utf8.contains(UInt8(ascii: "\n")) }) else {
-            throw ValidationError("--exclude-prefix is empty or has a line break; give a prefix such as /registry/secrets/")
+        let prefixes = excludePrefix.flatMap { $0.split(separator: ",", omittingEmptySubsequences: false) }
+        guard prefixes.allSatisfy({ $0.first?.isWhitespace == false && !$0.utf8.contains(UInt8(ascii: "\n")) }) else {
+            throw ValidationError(
+                "an --exclude-prefix is empty, begins with a space or has a line break; give one such as /registry/secrets/")
         }
-        settings.excluded = ExcludedPrefixes(value: Array(excludePrefix.joined(separator: "\n").utf8))
+        settings.excluded = ExcludedPrefixes(value: Array(prefixes.joined(separator: "\n").utf8))
         let retention = GoLiteral.duration(historyRetention, allowsDays: true) ?? 0
         guard (HistorySettings.second...HistorySettings.maxDuration).contains(retention) else {
             throw ValidationError("--history-retention: expected at least 1s, such as 7d")

@@ -27,6 +27,10 @@ struct KeySource: ParsableArguments {
         let view = try StoreView(source, timeline: timeline, scope: scope, progress: common.progressReporter())
         let reported = view.notices
         for notice in reported { Output.standardError("note: \(notice)") }
+        if !isV2, !view.excludedPrefixes.isEmpty {
+            let prefixes = view.excludedPrefixes.map { SafeText.escaped($0) }.joined(separator: ", ")
+            Output.standardError("note: the keys that begin with \(prefixes) are missing, because the recorder excluded them")
+        }
         let progress = common.progressPrinter("searching")
         defer { withExtendedLifetime(progress) {} }
         do { try body(view) } catch let error as HistoryError { throw RecoveryError(error) }

@@ -77,6 +77,8 @@ final class FileHistory: HistorySource {
             if needsProof { throw rejection("you may not read the namespace kube-system") }
             return
         }
+        // A revert outside Kubernetes should not have to read a base snapshot.
+        if present == nil, !needsProof, try view().kind == .archive { return }
         do {
             // An archive was opened without its base snapshots, and may have none.
             let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil

@@ -177,15 +177,19 @@ final class UndeleteCommand {
     private func requireLatestDeletions() async throws -> [String] {
         var warnings: [String] = []
         let absent = run.plan.items.filter { $0.verdict == .restore }
-        for gap in reader.gaps(upTo: flags.bool("other-cluster") ? 0 : revision) where !absent.isEmpty {
-            let earlier = accident.deletions.filter { $0.root.change.index <= gap.start.index }
+        let backup = reader.history as? BackupHistory
+        let end = flags.bool("other-cluster") ? 0 : revision
+        let gaps: [DeletionReader.Gap] = backup.map { [($0.start, end)] } ?? reader.gaps(upTo: end)
+        for gap in gaps where !absent.isEmpty && gap.start.revision < gap.end {
+            let last = backup?.now.index ?? gap.start.index
+            let earlier = accident.deletions.filter { $0.root.change.index <= last }
             guard !earlier.isEmpty else { continue }
             let lack = "the history lacks the changes after \(gap.start.text) and up to revision \(gap.end)"
             let probed = absent.filter {
-                $0.change.index <= gap.start.index && ($0.key == reader.selection.object || $0.key.resource == "secrets")
+                $0.change.index <= last && ($0.key == reader.selection.object || $0.key.resource == "secrets")
             }
             let successors = await cluster.created(among: probed.map(\.change.key), after: gap.start.revision, upTo: gap.end)
-            let isNamed = reader.isEndPinned && gap.start.index >= reader.selection.upTo
+            let isNamed = backup != nil || reader.isEndPinned && gap.start.index >= reader.selection.upTo
             var remedy = commandLine(for: earlier)
             if let key = successors?.first, !(isNamed && flags.bool("force")) {
                 remedy =
@@ -251,9 +255,7 @@ final class UndeleteCommand {
                 try await run.write()
                 if run.revisions.count > writeCount {
                     if writeCount == 0 {
-                        say([
-                            "Written: \(run.state.written.count). Checking for \(wait.components.seconds) s that Kubernetes keeps the objects."
-                        ])
+                        say(["Written. Checking for \(wait.components.seconds) s that Kubernetes keeps the objects."])
                     }
                     writeCount = run.revisions.count
                     schedule.noteWrite(at: now)
@@ -264,11 +266,11 @@ final class UndeleteCommand {
                     return
                 }
                 let shortfalls = run.shortfalls.filter { !$0.hasFailed }
-                let stopping = run.plan.items.filter { $0.verdict == .stopping }.map(\.key)
-                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(stopping.count, +), at: now), !isFollowing {
+                let pending = run.plan.items.filter { $0.verdict == .stopping }.map(\.key) + run.repairs.map(\.key)
+                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(pending.count, +), at: now), !isFollowing {
                     return
                 }
-                let waiting = shortfalls.map(\.key) + stopping
+                let waiting = shortfalls.map(\.key) + pending
                 if !waiting.isEmpty, waiting != lastWaiting { say(["Waiting for the Pods of \(waiting.countsText)."]) }
                 lastWaiting = waiting
             }

@@ -83,6 +83,12 @@ struct UndeleteReport {
         doubts += plan.lostClaims(in: run.state).map {
             "\($0.argumentText) has lost its volume. Restore its data from a backup of the storage."
         }
+        doubts += accident.doubtfulReleases.map {
+            "\($0.argumentText) is encrypted, and Helm may take it for uninstalled. If `helm history` says so, run `helm rollback` to that revision."
+        }
+        doubts += run.workloads.uncollected(of: plan, in: run.state).map {
+            "the garbage collector may still delete the old Pods of \($0.argumentText). Restart kube-controller-manager now, and repeat this."
+        }
         if !run.workloads.unreadable.isEmpty {
             doubts.append(
                 "nothing tells whether \(run.workloads.unreadable.countsText) run, because they are encrypted. Check them with kubectl."
@@ -131,7 +137,8 @@ struct UndeleteReport {
     var success: String {
         let others = accident.neighbours.keys.count
         let excluded = reader.files?.excluded ?? ExcludedPrefixes()
-        return "Done: \(plan.summary)." + (run.workloads.directoriesToRead.isEmpty ? "" : " The workloads have their Pods.")
+        return "Done: \(plan.summary)."
+            + (run.workloads.directoriesToRead.isEmpty ? "" : " Restored and rescued workloads have their Pods.")
             + (others == 0 ? "" : " Still deleted: \(others) more of about that time, see above.")
             + (excluded.all.isEmpty ? "" : " Not recorded, and so not back: \(excluded).")
     }

@@ -31,7 +31,11 @@ final class UndeleteRun {
     /// Those of this run's writes.
     var revisions: [Int64] { writer.revisions }
     var shortfalls: [WorkloadCheck.Shortfall] { workloads.shortfalls(of: plan, in: state) }
-    var repairs: [WorkloadCheck.Repair] { workloads.repairs(of: plan, in: state).filter { !woken.contains($0.key) } }
+    var repairs: [WorkloadCheck.Repair] {
+        workloads.repairs(of: plan, in: state).filter { repair in
+            if case .wake = repair { !woken.contains(repair.key) } else { true }
+        }
+    }
 
     init(_ accident: Accident, from log: DeletionLog, _ cluster: TargetCluster, options: UndeletePlan.Options, console: Console)
         async throws

@@ -1,3 +1,4 @@
+import GoCompat
 import History
 
 /// The selected deletions, with the states that their objects had before. It is all that an undelete needs from the history.
@@ -7,7 +8,7 @@ package struct Accident {
         let removal: Removal
         let deletionStart: KeyChange
         /// The first change of that burst that can have affected the object.
-        var burstStart: KeyChange
+        let burstStart: KeyChange
         let isEarly: Bool
         /// The log index of the last selected removal of the key.
         var lastIndex: UInt64
@@ -16,8 +17,31 @@ package struct Accident {
         /// That of its namespace, if that was deleted later.
         var namespaceUID: String?
         var sequel = Sequel.none
-        /// The change whose `before` is the state to bring back.
+        /// The log index at which it began to lose its Pods, if that was just before the burst.
+        var podLoss: UInt64?
+        /// Its first changes since the start of the burst and since `podLoss`, and the state at its removal.
         var source: KeyChange?
+        var healthySource: KeyChange?
+        var lastState: KeyState?
+
+        /// The state to bring back. A rollout deletes Pods too, so the earlier one counts only if it differs by its status alone.
+        var target: KeyState? {
+            guard let state = source?.before, let healthy = healthySource?.before else { return source?.before }
+            return Self.intent(healthy) == Self.intent(state) ? healthy : state
+        }
+
+        /// Whether the object was edited between the start of the burst and its removal.
+        var isEdited: Bool {
+            guard let state = source?.before, let lastState, state != lastState else { return false }
+            return Self.intent(state) == nil || Self.intent(state) != Self.intent(lastState)
+        }
+
+        /// All but the status and the bookkeeping. The successes of a Job count, because losing them repeats work.
+        private static func intent(_ state: KeyState) -> JSONValue? {
+            guard let tree = ObjectDecoder.decode(state.value) else { return nil }
+            let metadata = tree.member("metadata")?.setting("managedFields", to: nil).setting("finalizers", to: nil)
+            return tree.setting("metadata", to: metadata).setting("status", to: tree.member("status", "succeeded"))
+        }
     }
 
     /// The last that the history shows of a name after the accident.
@@ -38,6 +62,8 @@ package struct Accident {
     package let namesakes: [Removal]
     /// Unreadable objects that are not selected, but may have been affected.
     package let suspects: [(key: ObjectKey, isLikely: Bool)]
+    /// Encrypted Helm releases that may still be marked as uninstalled after the undelete.
+    package let doubtfulReleases: [ObjectKey]
     /// The changes that `add` has used, from which the accident can be made again.
     package private(set) var changes: Set<KeyChange> = []
 
@@ -56,7 +82,7 @@ package struct Accident {
         guard let first = bursts.first?.first, let last = bursts.last?.last else { return nil }
         var members: [ObjectKey: Member] = [:]
         for burst in bursts { members.merge(Self.members(of: burst, in: log)) { $1 } }
-        for pod in all.map(\.root) where pod.wasRunning && pod.node.isDerived { Self.moveStart(ofOwnersOf: pod, in: &members) }
+        for pod in all.map(\.root) where pod.wasRunning && pod.node.isDerived { Self.noteLoss(of: pod, in: &members) }
         self.members = members
         prefix = log.prefix
         deletions = bursts.flatMap(\.deletions)
@@ -72,7 +98,21 @@ package struct Accident {
         namesakes = members.values.filter { !$0.removal.isDisposable && !$0.removal.key.isNamespaceDefault }.flatMap { member in
             log.removals(of: member.removal.key).filter { $0.change.before?.created != member.removal.change.before?.created }
         }.sorted { $0.change.index < $1.change.index }
-        let unreadable = log.unreadable.filter { members[$0.key] == nil }
+        let unreadable = log.unreadable.filter {
+            members[$0.key] == nil
+                && (selection.object != nil || selection.namespace.isEmpty
+                    || ["", selection.namespace].contains($0.key.namespace))
+        }
+        let releases = Set(members.values.compactMap(\.removal.node.helmRelease))
+        // `helm uninstall --keep-history` only updates the release. With hooks, it updates it more than once.
+        let kept = unreadable.filter { key, change in
+            releases.contains(key.helmVersion?.release.qualifiedName ?? "") && change.after != nil && change.index > first.index
+                && change.objectExisted(before: first)
+        }
+        let marked = members.values.map(\.removal).filter {
+            $0.key.isHelmRelease && $0.node.metadata == nil && $0.change.after?.version ?? 0 > 3
+        }
+        doubtfulReleases = kept.keys + marked.map(\.key)
         suspects = Dictionary(deletions.flatMap { $0.suspects(among: unreadable) }) { $0 || $1 }
             .sorted { $0.key.qualifiedName < $1.key.qualifiedName }.map { ($0.key, $0.value) }
     }
@@ -118,13 +158,13 @@ package struct Accident {
     }
 
     /// `kubectl delete all` takes the Pods first, which spoils the status of their owners before those go.
-    private static func moveStart(ofOwnersOf pod: Removal, in members: inout [ObjectKey: Member]) {
+    private static func noteLoss(of pod: Removal, in members: inout [ObjectKey: Member]) {
         var owners = pod.node.owners
         while let key = owners.popLast()?.builtInKey(in: pod.key.namespace) {
-            guard let member = members[key], pod.change.index < member.burstStart.index,
+            guard let member = members[key], pod.change.index < member.podLoss ?? member.burstStart.index,
                 pod.change.age(at: member.burstStart.time) <= Burst.maxPause
             else { continue }
-            members[key]?.burstStart = pod.change
+            members[key]?.podLoss = pod.change.index
             owners += member.removal.node.owners
         }
     }
@@ -142,7 +182,7 @@ package struct Accident {
         var reads: [(keys: KeySelection, after: UInt64, upTo: UInt64)] = []
         for group in unknown.values {
             let keys = group.map(\.removal.change.key).sorted { $0.lexicographicallyPrecedes($1) }
-            let start = group.reduce(UInt64.max) { min($0, $1.burstStart.index) }
+            let start = group.reduce(UInt64.max) { min($0, $1.podLoss ?? $1.burstStart.index) }
             let end = group.reduce(start) { max($0, $1.removal.removedAt ?? $1.removal.change.index) }
             reads.append((KeySelection(.v3, .init(keys[0], .before(keys[keys.count - 1] + [0]))), max(start, 1) - 1, end))
         }
@@ -168,6 +208,11 @@ package struct Accident {
         }
         guard old.created == member.removal.change.before?.created else { return }
         if [member.removal.change.index, member.removal.removedAt].contains(change.index) { changes.insert(change) }
+        if change.index == member.removal.change.index { members[key]?.lastState = old }
+        if change.index > member.podLoss ?? .max, change.index < member.healthySource?.index ?? member.burstStart.index {
+            members[key]?.healthySource = change
+            changes.insert(change)
+        }
 
         let isInBurst =
             change.index >= member.burstStart.index && change.objectExisted(before: member.burstStart)

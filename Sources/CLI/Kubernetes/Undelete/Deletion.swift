@@ -8,7 +8,9 @@ package struct Removal: Sendable {
     package internal(set) var change: KeyChange
     /// Whether the garbage collector takes the dependents before the object itself.
     let isForeground: Bool
-    let isDisposable: Bool
+    var isDisposable: Bool
+    /// Whether it was a Job that Kubernetes deletes some time after its end.
+    let hasTTL: Bool
     /// Whether it was a Pod or a Job that had not finished.
     let wasRunning: Bool
     /// The log index at which the object left the store; nil if a finalizer holds it, or held it until it was rescued.

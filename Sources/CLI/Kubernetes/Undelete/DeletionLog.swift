@@ -62,6 +62,7 @@ package struct DeletionLog {
                     node: old, change: change.withoutValues,
                     isForeground: new?.metadata?.finalizers.contains("foregroundDeletion") == true,
                     isDisposable: old.isDisposable(tree),
+                    hasTTL: key.resource == "jobs" && tree.member("spec", "ttlSecondsAfterFinished") != nil,
                     wasRunning: ["pods", "jobs"].contains(key.qualifiedResource) && !RunState(key, tree).isFinished,
                     removedAt: isGone ? change.index : nil))
         } else if isGone, let pending {
@@ -97,6 +98,19 @@ package struct DeletionLog {
             guard let (release, number) = removals[position].key.helmVersion else { continue }
             let next = ObjectKey(resource: release.resource, namespace: release.namespace, name: "\(release.name)\(number + 1)")
             if unreadable[next] == nil { removals[position].change = mark }
+        }
+        // A Job that fails because its Pods are deleted just before it has not run its course.
+        for pod in self.removals where pod.wasRunning {
+            for position in pod.node.owners.filter({ $0.kind == "Job" }).flatMap({
+                positions[$0.builtInKey(in: pod.key.namespace)] ?? []
+            }) {
+                let job = removals[position]
+                if job.node.owners.isEmpty, pod.change.index < job.change.index,
+                    pod.change.age(at: job.change.time) <= Burst.maxPause, !job.hasTTL
+                {
+                    removals[position].isDisposable = false
+                }
+            }
         }
         // Removals share an index in a range delete, and when a backup is compared with the cluster.
         var ordered: [Removal] = []

@@ -112,7 +112,7 @@ package struct UndeletePlan {
     package init(_ accident: Accident, options: Options = Options()) {
         var items: [Item] = []
         for (key, member) in accident.members {
-            guard let state = member.source?.before else { continue }
+            guard let state = member.target else { continue }
             items.append(Item(target: StoredObject(key, state), change: member.removal.change, member: member))
         }
         for (key, change) in accident.orphans {
@@ -257,7 +257,7 @@ package struct UndeletePlan {
         if owners.contains(where: { $0.verdict == .cleanedUp }) { return true }
         guard item.key.qualifiedResource == "jobs" else { return member.removal.isDisposable }
         if member.sequel == .deleted(wasRunning: true) { return owners.contains { spec($0, "concurrencyPolicy") == "Replace" } }
-        return member.removal.isDisposable || spec(item, "ttlSecondsAfterFinished") != nil
+        return member.removal.isDisposable || member.removal.hasTTL
     }
 
     private func isReinstalled(_ item: Item, _ cluster: ClusterState) -> Bool {
@@ -363,13 +363,7 @@ package struct UndeletePlan {
         if item.key.qualifiedResource == "nodes" { notes.append("its machine may have been removed on purpose") }
         if let member = item.member {
             if member.isEarly { notes.append("it was deleted while its owner still existed, perhaps on purpose") }
-            if let source = member.source, source.index < item.change.index {
-                // In the first minute of a deletion, most changes are those of a status, which these two kinds do not have.
-                let isEdit =
-                    source.index < member.deletionStart.index || ["secrets", "configmaps"].contains(item.key.resource)
-                    || member.deletionStart.age(at: item.change.time) > .seconds(60)
-                if isEdit { notes.append("it loses the changes made after the accident began, which `kube history` shows") }
-            }
+            if member.isEdited { notes.append("it loses the changes made after the accident began, which `kube history` shows") }
         }
         let text = notes.compactMap { $0 }.joined(separator: "; ")
         return text.isEmpty ? nil : text

@@ -118,6 +118,16 @@ package struct WorkloadCheck {
         }.sorted { $0.key.qualifiedName < $1.key.qualifiedName }
     }
 
+    /// The restored workloads that still have Pods from before their deletion, which a lagging garbage collector will take.
+    package func uncollected(of plan: UndeletePlan, in cluster: ClusterState) -> [ObjectKey] {
+        let restored = plan.items.filter {
+            Self.isWorkload($0.key) && $0.change.after == nil && $0.change.time != 0 && cluster.written.contains($0.key)
+        }
+        guard let start = restored.map(\.change.revision).min() else { return [] }
+        let old = Self.countPods(cluster.objects.filter { $0.key.resource != "pods" || $0.value.state.created < start })
+        return restored.map(\.key).filter { old[$0]?.active ?? 0 > 0 }
+    }
+
     package func repairs(of plan: UndeletePlan, in cluster: ClusterState) -> [Repair] {
         let pods = Self.countPods(cluster.objects)
         let arePodsReadable = ![before.values, cluster.objects.values].joined().contains {

@@ -88,8 +88,10 @@ package final class StateSalvage {
 
     /// Writes the backup.
     ///
-    /// - Parameter mayDropAuth: Whether to turn authentication off if the root user is lost, instead of throwing.
-    package func write(to backup: String, mayDropAuth: Bool) throws(StorageError) -> Report {
+    /// - Parameters:
+    ///   - mayDropAuth: Whether to turn authentication off if the root user is lost, instead of throwing.
+    ///   - limit: The last entry of the log that may be applied.
+    package func write(to backup: String, mayDropAuth: Bool, upTo limit: Index? = nil) throws(StorageError) -> Report {
         let window = usableWindow()
         guard tables.hasRows || window != nil else {
             throw .rejected(
@@ -104,7 +106,7 @@ package final class StateSalvage {
         let identity = identity
         report.member = metadata.members.first { $0.id == identity.member }
         _ = try BackupFile.write(to: backup, identity: identity) { (path) throws(StorageError) in
-            try writeState(to: path)
+            try writeState(to: path, upTo: limit)
             progress?("verifying the result", 0, nil)
         }
         let omitted = try markOmittedEntries()
@@ -246,12 +248,13 @@ package final class StateSalvage {
         return target.applied
     }
 
-    private func writeState(to path: String) throws(StorageError) {
+    private func writeState(to path: String, upTo limit: Index?) throws(StorageError) {
         let position = LogPosition(index: Index(mark.index), term: mark.term)
         report.reached = position.index
         var end = position.index
         if report.isVerified, metadata.isComplete, let log, (try? log.link(at: position.index))?.position == position {
             end = try lastApplicableIndex(in: log, after: position)
+            if let limit { end = min(end, limit) }
         }
         // An import cannot end at index 0, where a member is until its first flush. A new file is that state.
         if position.index > 0 || end == 0 {
