@@ -64,7 +64,7 @@ final class DeletionReader {
         } else {
             start = await contextStart(before: start)
         }
-        try await visit(log.lastingKeys, after: start) { log.add($0) }
+        try await visit(log.lastingKeys(for: selection), after: start) { log.add($0) }
     }
 
     private func resolveMoments() async throws {
@@ -128,7 +128,7 @@ final class DeletionReader {
             try await history.refresh()
             guard let end = windows.last?.end, end.index < history.now.index else { return accident }
             windows[windows.count - 1].end = history.now
-            try await visit(log.lastingKeys, after: end.index) { log.add($0) }
+            try await visit(log.lastingKeys(for: selection), after: end.index) { log.add($0) }
             return try await self.accident(continuing: accident) ?? accident
         } catch {
             (log, windows) = saved

@@ -12,6 +12,8 @@ final class UndeleteRun {
     private static let definitionPause = Duration.seconds(5)
     /// For the garbage collector to notice the restored objects.
     private static let wavePause = Duration.seconds(3)
+    /// Once the Job controller has ended a Job, it ignores that Job until it has read the end back, a second or more later.
+    private static let resetPause = Duration.seconds(5)
     /// A terminating object changes often, so its guard may fail a few times.
     private static let maxAttempts = 5
 
@@ -27,6 +29,8 @@ final class UndeleteRun {
     private let console: Console
     private var writer: V3RevertWriter
     private var woken: Set<ObjectKey> = []
+    /// When each state of a failed Job was first seen, by its revision.
+    private var failuresSeen: [Int64: ContinuousClock.Instant] = [:]
 
     /// Those of this run's writes.
     var revisions: [Int64] { writer.revisions }
@@ -207,6 +211,9 @@ final class UndeleteRun {
     private func apply(_ repair: WorkloadCheck.Repair) async throws {
         switch repair {
         case .reset(let job, let target):
+            let seen = failuresSeen[job.state.modified] ?? .now
+            failuresSeen[job.state.modified] = seen
+            if job.hasFailed, .now < seen + Self.resetPause { return }
             state.written.formUnion(
                 try await commit([[RevertStep(key: job.key.bytes(prefix: prefix), current: job.state, target: target)]]))
         case .wake(let controller, let count):

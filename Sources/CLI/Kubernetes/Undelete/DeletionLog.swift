@@ -22,10 +22,19 @@ package struct DeletionLog {
     package init(prefix: String = ObjectKey.defaultPrefix) { self.prefix = prefix }
 
     /// All objects but events and leases, which make most of the changes.
-    package var lastingKeys: [KeySelection] {
+    package var lastingKeys: [KeySelection] { keys(without: ObjectKey.ephemeralResources) }
+
+    /// The same, but for a selection within one namespace without the Pods of the others, which make most of the rest.
+    package func lastingKeys(for selection: DeletionSelection) -> [KeySelection] {
+        let pods = ObjectKey(resource: "pods", namespace: selection.object?.home ?? selection.namespace, name: "")
+        guard !pods.namespace.isEmpty else { return lastingKeys }
+        return keys(without: ObjectKey.ephemeralResources + ["pods"]) + [KeySelection(.v3, prefix: pods.bytes(prefix: prefix))]
+    }
+
+    private func keys(without resources: [String]) -> [KeySelection] {
         var rest = KeySelection(.v3, prefix: ObjectKey.root(prefix))
         var selections: [KeySelection] = []
-        for resource in ObjectKey.ephemeralResources.sorted() {
+        for resource in resources.sorted() {
             let skipped = ObjectKey(resource: resource, name: "").bytes(prefix: prefix)
             selections.append(KeySelection(.v3, .init(rest.range.start, .before(skipped))))
             // '0' follows '/' in ASCII.

@@ -23,6 +23,7 @@ package struct StoredObject: Sendable {
     private(set) var isCustomized = false
 
     package var key: ObjectKey { node.key }
+    package var hasFailed: Bool { run.hasFailed }
 
     package init(_ key: ObjectKey, _ state: KeyState) {
         lazy var tree = ObjectDecoder.decode(state.value) ?? .null
