@@ -1,4 +1,5 @@
 import Ctl
+import EtcdProto
 import FoundationEssentials
 import GoCompat
 import History
@@ -218,15 +219,18 @@ final class UndeleteRun {
                 try await commit([[RevertStep(key: job.key.bytes(prefix: prefix), current: job.state, target: target)]]))
         case .wake(let controller, let count):
             let pods = (0..<count).map { _ in WorkloadCheck.placeholder(for: controller, uid: UUID().uuidString.lowercased()) }
-            // The lease removes them, even if this process is killed.
-            let lease = try await cluster.client.call(.leaseGrant, .with { $0.ttl = 30 }).id
             let steps = pods.map {
                 RevertStep(
                     key: $0.key.bytes(prefix: prefix),
-                    target: KeyState(value: Array($0.tree.line.utf8), created: 0, modified: 0, lease: lease))
+                    target: KeyState(value: Array($0.tree.line.utf8), created: 0, modified: 0))
             }
             try await commit([steps])
-            _ = try await cluster.client.call(.leaseRevoke, .with { $0.id = lease })
+            // Without a guard, because the controller may have disowned them meanwhile.
+            for step in steps {
+                var removal = Etcdserverpb_RequestOp()
+                removal.requestDeleteRange.key = Data(step.key)
+                _ = try await cluster.client.call(.transaction, .with { $0.success = [removal] })
+            }
             woken.insert(controller.key)
         }
     }

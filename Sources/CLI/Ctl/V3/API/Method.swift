@@ -32,10 +32,10 @@ extension V3.Method {
         .init(path: "Watch/Watch", isWatch: true)
     }
 
-    package static var leaseGrant: V3.Method<Etcdserverpb_LeaseGrantRequest, Etcdserverpb_LeaseGrantResponse> {
+    static var leaseGrant: V3.Method<Etcdserverpb_LeaseGrantRequest, Etcdserverpb_LeaseGrantResponse> {
         .init(path: "Lease/LeaseGrant")
     }
-    package static var leaseRevoke: V3.Method<Etcdserverpb_LeaseRevokeRequest, Etcdserverpb_LeaseRevokeResponse> {
+    static var leaseRevoke: V3.Method<Etcdserverpb_LeaseRevokeRequest, Etcdserverpb_LeaseRevokeResponse> {
         .init(path: "Lease/LeaseRevoke")
     }
     static var leaseKeepAlive: V3.Method<Etcdserverpb_LeaseKeepAliveRequest, Etcdserverpb_LeaseKeepAliveResponse> {
