@@ -310,7 +310,7 @@ let targets: [Target] = [
             "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery",
             protobuf,
         ] + nio,
-        exclude: ["Clients"]),
+        exclude: ["Clients", "Costs/budgets.txt", "Costs/counters.c"]),
     .target(
         name: "FuzzTargets",
         dependencies: [

@@ -162,11 +162,12 @@ struct NaiveStore {
             result.hasMore = true
             found = Array(found.prefix(Int(request.limit)))
         }
-        result.keyValues = found.map { state in
+        let states = found.map { state in
             var state = state
             if request.isKeysOnly { state.value = [] }
             return state
         }
+        result.keyValues = KeyValueList(states)
         return result
     }
 }

@@ -31,7 +31,7 @@ struct StoreTests {
     mutating func eventsIncludePreviousStateOnRequest() {
         store.run(.put("a", "1"))
         store.run(.put("b", "1"))
-        let old = store.find(KeyRange("a", to: "z"))?.keyValues ?? []
+        let old = Array(store.find(KeyRange("a", to: "z"))?.keyValues ?? [])
         var copy = store
         let plain = copy.apply(.operation(.delete("a", to: "z")))
         let full = store.apply(.operation(.delete("a", to: "z")), wantsPrevious: true)

@@ -14,7 +14,7 @@ private final class CountingTable: MVCCTable {
         return table.state(of: key, at: revision, withValue: withValue)
     }
 
-    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool)
         -> KeyRange?
     {
         if withValues { valueReads += 1 }

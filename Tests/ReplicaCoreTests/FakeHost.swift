@@ -38,9 +38,6 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     private(set) var applied: [LogEntry] = []
     private(set) var commitIndex: Index = 0
     private(set) var heldRevisions: [Int64] = []
-    private(set) var v3Reads: [(cursor: ReadCursor, number: UInt64)] = []
-    /// For the v3 reads.
-    private(set) var v3Handles: [Handle] = []
     private(set) var v2Reads: [(request: V2Read, handle: Handle)] = []
 
     static func configuration() -> ReplicaConfiguration {
@@ -96,22 +93,13 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         v2Reads.append((request, handle))
         return handle
     }
-    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)? {
-        v3Reads.append((cursor, number))
-        return makeV3Handle()
-    }
     func watch(_ lookup: V2WatchLookup) -> any Cancellable {
         let handle = Handle()
         lookups.append((lookup, handle))
         return handle
     }
-    func withdrawRead(_ number: UInt64) {}
     func unwatch(_ path: TreePath) { unwatched.append(path) }
     func readHistory(_ query: HistoryQuery) { historyQueries.append(query) }
-    private func makeV3Handle() -> Handle {
-        v3Handles.append(Handle())
-        return v3Handles[v3Handles.count - 1]
-    }
     func stopLoadingPrevious() {}
     func readLeaseKeys(_ query: LeaseKeyQuery) {}
     func findExpirySlice(upTo time: Int64) {}

@@ -225,12 +225,15 @@ struct LongReadTests {
         let txn = MVCC.Operation.txn(Txn(success: [.range(sorted), .range(all), .range(sorted)]))
 
         let responses = Shared<[MVCCResult<OperationResult>]>([])
+        let link = try await host.loop.submit { try host.service.link(to: host.loop) }.get()
         try await host.onLoop {
+            let proxy = ReplicaProxy(link)
             for _ in 0..<3 {
-                host.service.read(txn, isSerializable: false) { response in responses.change { $0.append(response) } }
+                proxy.readAll(ReadCursor(txn), isSerializable: false) { response in responses.change { $0.append(response) } }
             }
-            let token = host.service.read(txn, isSerializable: true) { response in responses.change { $0.append(response) } }
-            host.service.withdraw(token)
+            proxy.readAll(ReadCursor(txn), isSerializable: true, onStep: proxy.withdraw) { response in
+                responses.change { $0.append(response) }
+            }
         }
         var changes = 0
         while responses.value.count < 3 {
@@ -244,7 +247,7 @@ struct LongReadTests {
                 case .range(let second) = results[1]
             else { throw TestReplica.Unexpected() }
             #expect(results[2] == results[0] && first.count == 12_000 && first.keyValues.count == 1)
-            #expect(second.keyValues.count == 12_000 && second.keyValues.last?.modified == revision)
+            #expect(second.keyValues.count == 12_000 && Array(second.keyValues).last?.modified == revision)
         }
         try await host.stop()
         #expect(responses.value.count == 3)

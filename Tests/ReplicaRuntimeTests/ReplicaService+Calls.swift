@@ -25,19 +25,6 @@ extension ReplicaService {
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)? = nil,
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken { onLoop.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: completion) }
-    @discardableResult
-    func read(
-        _ operation: Operation, isSerializable: Bool, completion: @escaping (MVCCResult<OperationResult>) -> Void
-    ) -> RequestToken {
-        let cursor = ReadCursor(operation, isNewRequest: true)
-        var assembler = ResultAssembler()
-        func step() -> RequestToken {
-            onLoop.reads.read(cursor, isSerializable: isSerializable) { page in
-                if let result = page.compactMap({ assembler.add($0) }) { completion(result) } else { _ = step() }
-            }
-        }
-        return step()
-    }
     func cached(_ path: TreePath, recursive: Bool) -> CachedRead? { replica.reads.cached(path, recursive: recursive) }
     func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
         replica.reads.cacheListing(body, path: path, recursive: recursive)

@@ -13,6 +13,7 @@ struct WatchAndLeaseTests {
             "leases renewed through a follower", "lease TTLs reported", "leases reported as gone", "leases abandoned",
             "leases expired", "leases revoked", "leases ended with keys", "lease checkpoints", "writes of several entries",
             "snapshots installed", "large deletions", "revisions delivered in pieces", "detached reads",
+            "reads compared with the model",
         ]
         for seed in UInt64(1)...6 where Soak.isEnabled || !missing.isEmpty {
             var settings = SimulationSettings()

@@ -13,7 +13,8 @@ package struct KeyValue: Equatable, Sendable {
     package var lease: Int64
 
     /// The approximate memory footprint.
-    package var bytes: Int { key.count + value.count + 128 }
+    package var bytes: Int { key.count + value.count + Self.overheadBytes }
+    static var overheadBytes: Int { 128 }
 
     package init(key: [UInt8], value: [UInt8] = [], created: Int64 = 0, modified: Int64 = 0, version: Int64 = 0, lease: Int64 = 0)
     {

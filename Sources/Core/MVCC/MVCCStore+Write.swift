@@ -108,9 +108,9 @@ extension MVCCStore {
         while !cursor.isFinished, !allowance.isExceeded {
             var limit = RangeLimit.page
             let page = try cursor.advance(table, &limit)
-            result.keyValues += page.keyValues
+            result.keyValues.append(contentsOf: page.keyValues)
             (result.count, result.hasMore) = (page.count, page.hasMore)
-            allowance.spend(on: page.keyValues)
+            allowance.spend(bytes: page.keyValues.bytes)
             if cursor.candidateBytes > allowance.bytesLeft { allowance.markExceeded() }
         }
         return result

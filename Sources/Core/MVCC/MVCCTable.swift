@@ -66,8 +66,12 @@ package struct RangeLimit: Sendable {
 
     package var isExhausted: Bool { keys <= 0 || bytes <= 0 }
 
-    package mutating func subtract(_ state: KeyValue) {
+    package mutating func subtract(_ state: KeyValue) { subtractKey(bytes: state.key.count + state.value.count) }
+
+    package mutating func subtract(_ state: BorrowedKeyValue) { subtractKey(bytes: state.key.count + state.value.count) }
+
+    private mutating func subtractKey(bytes size: Int) {
         keys -= 1
-        bytes -= state.key.count + state.value.count
+        bytes -= size
     }
 }

@@ -14,7 +14,7 @@ package protocol MVCCView {
     /// Visits the keys of a range that exist at `revision` in order, until `body` returns false or the view yields.
     ///
     /// - Returns: The part of the range that is left; nil at its end.
-    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool)
         throws(Failure) -> KeyRange?
     /// Counts at least some of the keys of a range that exist at `revision`.
     ///
@@ -28,13 +28,12 @@ extension MVCCView {
     package var shouldYield: Bool { false }
     package func remember(count _: Int64, of _: KeyRange, at _: Int64) {}
 
-    /// Like `scan`, with a point lookup for a single key.
-    func visit(_ range: KeyRange, at revision: Int64?, isDescending: Bool = false, withValues: Bool, _ body: (KeyValue) -> Bool)
-        throws(Failure) -> KeyRange?
+    /// Like `scan`, for keys that may be kept, and with a point lookup for a single key.
+    func visit(_ range: KeyRange, at revision: Int64?, withValues: Bool, _ body: (KeyValue) -> Bool) throws(Failure) -> KeyRange?
     {
         if range.isEmpty { return nil }
         guard range.end == .single else {
-            return try scan(range, at: revision, isDescending: isDescending, withValues: withValues, body)
+            return try scan(range, at: revision, isDescending: false, withValues: withValues) { body(KeyValue(copying: $0)) }
         }
         if let state = try state(of: range.start, at: revision, withValue: withValues) { _ = body(state) }
         return nil

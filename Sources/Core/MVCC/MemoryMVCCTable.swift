@@ -41,11 +41,11 @@ package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
         entries[entryIndices(of: KeyRange(key))].first?.state(at: revision)?.with(value: withValue)
     }
 
-    package func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
-        -> KeyRange?
-    {
+    package func scan(
+        _ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool
+    ) -> KeyRange? {
         let states = entries[entryIndices(of: range)].compactMap { $0.state(at: revision)?.with(value: withValues) }
-        return (isDescending ? states.reversed() : states).first { !body($0) }.map {
+        return (isDescending ? states.reversed() : states).first { !$0.withBorrowed(body) }.map {
             range.rest(after: $0.key, isDescending: isDescending)
         }
     }

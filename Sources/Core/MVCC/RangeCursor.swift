@@ -54,31 +54,36 @@ struct RangeCursor {
     }
 
     private mutating func lookUp<View: MVCCView>(_ key: [UInt8], _ view: View, _ page: inout RangeLimit) throws(View.Failure)
-        -> [KeyValue]
+        -> KeyValueList
     {
         unscanned = nil
+        var states = KeyValueList()
         guard let state = try view.state(of: key, at: revision, withValue: !request.isKeysOnly && !request.isCountOnly) else {
-            return []
+            return states
         }
         count = 1
         page.subtract(state)
-        return request.isCountOnly || !request.matchesFilters(state) ? [] : [state]
+        if !request.isCountOnly, request.matchesFilters(state) { states.append(state) }
+        return states
     }
 
     private mutating func list<View: MVCCView>(_ range: KeyRange, _ view: View, _ page: inout RangeLimit) throws(View.Failure)
-        -> [KeyValue]
+        -> KeyValueList
     {
         matches = Int(count)
         let wanted = limit - returnedKeys
-        var states: [KeyValue] = []
-        states.reserveCapacity(max(0, min(wanted, matches - returnedKeys, page.keys, RangeLimit.page.keys)))
-        unscanned = try view.visit(
-            range, at: revision, isDescending: request.order == .descending, withValues: !request.isKeysOnly
-        ) { state in
-            states.append(state)
+        var states = KeyValueList()
+        var expected = RangeLimit(keys: min(wanted, matches - returnedKeys, page.keys), bytes: page.bytes)
+        func add(_ state: BorrowedKeyValue) -> Bool {
+            expected.subtract(state)
             page.subtract(state)
+            states.append(state, followedBy: expected)
             return states.count < wanted && !page.isExhausted
         }
+        let isDescending = request.order == .descending
+        unscanned =
+            range.isEmpty
+            ? nil : try view.scan(range, at: revision, isDescending: isDescending, withValues: !request.isKeysOnly, add)
         if states.count == wanted, let rest = unscanned.take(), matches > limit, let revision {
             view.remember(count: Int64(matches - limit), of: rest, at: revision)
         }
@@ -104,9 +109,9 @@ struct RangeCursor {
     }
 
     private mutating func loadCandidates<View: MVCCView>(_ view: View, _ page: inout RangeLimit) throws(View.Failure)
-        -> [KeyValue]
+        -> KeyValueList
     {
-        var states: [KeyValue] = []
+        var states = KeyValueList()
         while var state = candidates.popLast() {
             candidateBytes -= state.bytes
             if request.isKeysOnly {

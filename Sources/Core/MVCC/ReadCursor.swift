@@ -51,7 +51,7 @@ package final class ReadCursor {
             if let result = try range?.advance(view, &limit) {
                 if range?.isFinished == true { range = nil }
                 page.pieces.append(.range(result, isLast: range == nil))
-                page.bytes = result.keyValues.reduce(page.bytes) { $0 + $1.bytes }
+                page.bytes += result.keyValues.bytes
             } else if let txn = comparison?.txn {
                 guard let succeeded = try comparison?.cursor.advance(view, at: revisions?.current) else { break }
                 comparison = nil
@@ -87,7 +87,13 @@ package final class ReadCursor {
 package struct ReadableRevisions: Sendable {
     package let current: Int64
     package let compacted: Int64
-    let skipped: Range<Int64>
+    package let skipped: Range<Int64>
+
+    package init(current: Int64, compacted: Int64, skipped: Range<Int64> = 0..<0) {
+        self.current = current
+        self.compacted = compacted
+        self.skipped = skipped
+    }
 
     func error(of request: RangeRequest) -> MVCCError? {
         if request.revision <= 0 { return nil }
@@ -118,7 +124,7 @@ package struct ReadPage: Sendable {
 /// Joins the pages of a read.
 package struct ResultAssembler: Sendable {
     private var transactions: [(succeeded: Bool, results: [OperationResult])] = []
-    private var keyValues: [KeyValue] = []
+    private var keyValues = KeyValueList()
 
     package init() {}
 
@@ -138,9 +144,11 @@ package struct ResultAssembler: Sendable {
         case .restart: self = ResultAssembler()
         case .beginTxn(let succeeded): transactions.append((succeeded, []))
         case .endTxn: return transactions.popLast().map { .txn(succeeded: $0.succeeded, $0.results) }
-        case .range(let result, isLast: false): keyValues += result.keyValues
+        case .range(let result, isLast: false): keyValues.append(contentsOf: result.keyValues)
         case .range(var result, isLast: true):
-            if !keyValues.isEmpty { (result.keyValues, keyValues) = (keyValues + result.keyValues, []) }
+            keyValues.append(contentsOf: result.keyValues)
+            result.keyValues = keyValues
+            keyValues = KeyValueList()
             return .range(result)
         }
         return nil

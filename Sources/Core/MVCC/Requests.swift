@@ -102,7 +102,7 @@ package enum Operation: Equatable, Sendable {
 }
 
 package struct RangeResult: Equatable, Sendable {
-    package var keyValues: [KeyValue] = []
+    package var keyValues = KeyValueList()
     /// Whether the limit truncated the result.
     package var hasMore = false
     /// The number of keys in the range, regardless of limit and revision filters.

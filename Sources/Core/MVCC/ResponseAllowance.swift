@@ -10,7 +10,9 @@ struct ResponseAllowance {
 
     var isExceeded: Bool { bytesLeft < 0 }
 
-    mutating func spend(on state: KeyValue) { if !isExceeded { bytesLeft -= state.bytes } }
+    mutating func spend(bytes: Int) { if !isExceeded { bytesLeft -= bytes } }
+
+    mutating func spend(on state: KeyValue) { spend(bytes: state.bytes) }
 
     mutating func spend(on states: [KeyValue]) { for state in states { spend(on: state) } }
 

@@ -15,7 +15,6 @@ package final class KeysEndpoint {
     /// Bodies are encoded here and then copied after the headers, so a typical response does not allocate.
     private var scratch = ByteBuffer()
     private let clusterID: ClusterIDField
-    private var largeValues = LargeValueCache()
     private let authenticator: Authenticator
     private let watches: WatchGuard
     private let policy: AccessPolicy
@@ -259,9 +258,6 @@ extension KeysEndpoint {
         on exchange: HTTPExchange
     ) {
         switch outcome {
-        case .found(.file(let node)) where LargeValueCache.isCacheable(node):
-            metrics.end(timing)
-            succeed(.ok, index: index, status.origin, body: largeValues.body(of: node, at: path), on: exchange)
         case .found(let getResult):
             metrics.end(timing)
             resetScratch()
@@ -295,27 +291,6 @@ extension KeysEndpoint {
     private func resetScratch() {
         if scratch.capacity > Self.maxScratchBytes { scratch = ByteBuffer() }
         scratch.clear(minimumCapacity: 1024)
-    }
-}
-
-/// Caches the response for the most recently read large value, so that all clients that read it, including slow ones, share one
-/// buffer.
-private struct LargeValueCache {
-    private var cached: (path: TreePath, created: UInt64, modified: UInt64, body: ByteBuffer)?
-
-    /// A node with a TTL cannot be cached, because the remaining TTL in the response changes over time.
-    static func isCacheable(_ node: TreeNode) -> Bool {
-        !node.isDirectory && node.expiration == nil && node.value.count > 64 << 10
-    }
-
-    mutating func body(of node: TreeNode, at path: TreePath) -> ByteBuffer {
-        if let cached, cached.modified == node.modified, cached.created == node.created, cached.path == path {
-            return cached.body
-        }
-        var body = ByteBufferAllocator().buffer(capacity: node.value.count + path.bytes.count + 256)
-        body.writeGetResult(.file(node), at: path, now: V2Time(time: 0))
-        cached = body.readableBytes <= 4 << 20 ? (path, node.created, node.modified, body) : nil
-        return body
     }
 }
 

@@ -1,8 +1,6 @@
 /* The system's SQLite, plus wrappers for what Swift cannot import: casts and variadic functions. */
 #include <sqlite3.h>
 
-static inline sqlite3_destructor_type etclite_sqlite_transient(void) { return SQLITE_TRANSIENT; }
-
 /* Binds a static empty string, which SQLite need not copy. */
 static inline int etclite_sqlite_bind_empty_text(sqlite3_stmt *statement, int position) { return sqlite3_bind_text(statement, position, "", 0, SQLITE_STATIC); }
 

@@ -32,7 +32,7 @@ package final class RowInserter {
         self.columns = Int32(columns)
     }
 
-    /// Announces how many rows follow. Any rows still outstanding from an earlier call are dropped.
+    /// Announces how many rows follow at least. Any rows still outstanding from an earlier call are dropped.
     package func expect(_ rows: Int) { (expected, bound) = (rows, -1) }
 
     /// The statement to bind the next row to, and the index of the last parameter before that row's.
@@ -42,7 +42,7 @@ package final class RowInserter {
     }
 
     /// Whether all expected rows have been inserted.
-    package var isDone: Bool { expected == 0 }
+    package var isDone: Bool { expected <= 0 }
 
     /// Inserts the bound row. The insert may be deferred, at most until the last expected row.
     package func insert() throws(SQLiteError) {

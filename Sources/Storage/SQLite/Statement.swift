@@ -5,26 +5,22 @@ package final class Statement {
     private let handle: OpaquePointer
     private let sql: String
     private let connection: Connection
-    /// One buffer per parameter for short values. SQLite would otherwise allocate and free a copy for each binding.
-    private var inlineBuffers: UnsafeMutableRawPointer?
-    private let parameterCount: Int32
-    /// The size of the copies that SQLite has made since the bindings were last cleared.
-    private var bytesCopied = 0
+    /// The bytes that are bound, by position. SQLite reads them in place (SQLITE_STATIC) instead of allocating a copy: an array's
+    /// storage neither moves nor changes while this reference to it exists.
+    private var boundBytes: [ArraySlice<UInt8>]
+    /// The size of the bytes that were bound since the bindings were last cleared.
+    private var boundSize = 0
 
-    private static let inlineBufferBytes = 128
-    private static let maxBytesCopied = 256 << 10
+    private static let maxBoundSize = 256 << 10
 
     init(_ handle: OpaquePointer, sql: String, connection: Connection) {
         self.handle = handle
         self.sql = sql
         self.connection = connection
-        parameterCount = sqlite3_bind_parameter_count(handle)
+        boundBytes = Array(repeating: [], count: Int(sqlite3_bind_parameter_count(handle)) + 1)
     }
 
-    deinit {
-        sqlite3_finalize(handle)
-        inlineBuffers?.deallocate()
-    }
+    deinit { sqlite3_finalize(handle) }
 
     // MARK: Binding. Values stay bound until they are bound again.
 
@@ -39,60 +35,38 @@ package final class Statement {
     package func bindNull(_ position: Int32) throws(SQLiteError) { try check(sqlite3_bind_null(handle, position)) }
 
     /// Binds bytes as TEXT, so that the `sqlite3` shell displays them. SQLite stores invalid UTF-8 unchanged.
-    package func bind(_ position: Int32, text bytes: [UInt8]) throws(SQLiteError) {
-        try check(bytes.withUnsafeBufferPointer { bind(position, text: $0) })
-    }
+    package func bind(_ position: Int32, text bytes: [UInt8]) throws(SQLiteError) { try bind(position, text: bytes[...]) }
 
     package func bind(_ position: Int32, text bytes: ArraySlice<UInt8>) throws(SQLiteError) {
-        try check(bytes.withUnsafeBufferPointer { bind(position, text: $0) })
-    }
-
-    private func bind(_ position: Int32, text bytes: UnsafeBufferPointer<UInt8>) -> Int32 {
-        // An empty buffer may have a nil address, which SQLite would bind as NULL.
-        guard let base = bytes.baseAddress, !bytes.isEmpty else {
-            return etclite_sqlite_bind_empty_text(handle, position)
+        // An empty array may have a nil address, which SQLite would bind as NULL.
+        guard !bytes.isEmpty else { return try check(etclite_sqlite_bind_empty_text(handle, position)) }
+        let result = bytes.withUnsafeBytes {
+            let text = $0.baseAddress?.assumingMemoryBound(to: CChar.self)
+            return sqlite3_bind_text64(handle, position, text, UInt64($0.count), nil, UInt8(SQLITE_UTF8))
         }
-        if bytes.count <= Self.inlineBufferBytes, let buffer = inlineBuffer(of: position) {
-            buffer.copyMemory(from: base, byteCount: bytes.count)
-            // With a nil destructor (SQLITE_STATIC), SQLite does not copy the bytes.
-            return sqlite3_bind_text64(
-                handle, position, buffer.assumingMemoryBound(to: CChar.self), UInt64(bytes.count), nil, UInt8(SQLITE_UTF8))
-        }
-        bytesCopied += bytes.count
-        return base.withMemoryRebound(to: CChar.self, capacity: bytes.count) { text in
-            sqlite3_bind_text64(handle, position, text, UInt64(bytes.count), etclite_sqlite_transient(), UInt8(SQLITE_UTF8))
-        }
-    }
-
-    /// The buffer of a parameter; nil if `position` is out of range.
-    private func inlineBuffer(of position: Int32) -> UnsafeMutableRawPointer? {
-        guard position > 0, position <= parameterCount else { return nil }
-        let inlineBuffers = inlineBuffers ?? .allocate(byteCount: Int(parameterCount) * Self.inlineBufferBytes, alignment: 16)
-        self.inlineBuffers = inlineBuffers
-        return inlineBuffers + Int(position - 1) * Self.inlineBufferBytes
+        try check(result)
+        keep(bytes, at: position)
     }
 
     package func bind(_ position: Int32, text: String) throws(SQLiteError) { try bind(position, text: Array(text.utf8)) }
 
     package func bind(_ position: Int32, blob bytes: [UInt8]) throws(SQLiteError) {
-        try check(bytes.withUnsafeBytes { bind(position, blob: $0) })
+        guard !bytes.isEmpty else { return try check(sqlite3_bind_zeroblob(handle, position, 0)) }
+        try check(bytes.withUnsafeBytes { sqlite3_bind_blob64(handle, position, $0.baseAddress, UInt64($0.count), nil) })
+        keep(bytes[...], at: position)
     }
 
-    private func bind(_ position: Int32, blob bytes: UnsafeRawBufferPointer) -> Int32 {
-        guard let base = bytes.baseAddress, !bytes.isEmpty else { return sqlite3_bind_zeroblob(handle, position, 0) }
-        if bytes.count <= Self.inlineBufferBytes, let buffer = inlineBuffer(of: position) {
-            buffer.copyMemory(from: base, byteCount: bytes.count)
-            return sqlite3_bind_blob64(handle, position, buffer, UInt64(bytes.count), nil)
-        }
-        bytesCopied += bytes.count
-        return sqlite3_bind_blob64(handle, position, base, UInt64(bytes.count), etclite_sqlite_transient())
+    private func keep(_ bytes: ArraySlice<UInt8>, at position: Int32) {
+        boundBytes[Int(position)] = bytes
+        boundSize += bytes.count
     }
 
     /// Clears all bindings if large values were bound, which a cached statement would otherwise retain until its next use.
-    func releaseLargeBindings() {
-        guard bytesCopied > Self.maxBytesCopied else { return }
+    package func releaseLargeBindings() {
+        guard boundSize > Self.maxBoundSize else { return }
         sqlite3_clear_bindings(handle)
-        bytesCopied = 0
+        for position in boundBytes.indices { boundBytes[position] = [] }
+        boundSize = 0
     }
 
     // MARK: Running
@@ -114,19 +88,6 @@ package final class Statement {
     /// Runs a statement that returns no row.
     package func run() throws(SQLiteError) { while try step() {} }
 
-    /// Runs the statement with a long text bound without copying. The parameter is NULL afterwards.
-    package func run(with position: Int32, text bytes: [UInt8]) throws(SQLiteError) {
-        try bytes.withUnsafeBufferPointer { bytes throws(SQLiteError) in
-            defer { sqlite3_bind_null(handle, position) }
-            let text = UnsafeRawPointer(bytes.baseAddress)?.assumingMemoryBound(to: CChar.self)
-            try check(
-                bytes.isEmpty
-                    ? bind(position, text: bytes)
-                    : sqlite3_bind_text64(handle, position, text, UInt64(bytes.count), nil, UInt8(SQLITE_UTF8)))
-            try run()
-        }
-    }
-
     /// Ends a query before its last row. An unfinished query would keep its read transaction open.
     package func reset() { sqlite3_reset(handle) }
 
@@ -141,6 +102,12 @@ package final class Statement {
     package func bytes(_ column: Int32) -> [UInt8] {
         guard let base = sqlite3_column_blob(handle, column) else { return [] }
         return [UInt8](UnsafeRawBufferPointer(start: base, count: Int(sqlite3_column_bytes(handle, column))))
+    }
+
+    /// The bytes without a copy. They are valid until the next step or reset.
+    package func borrowedBytes(_ column: Int32) -> UnsafeRawBufferPointer {
+        let base = sqlite3_column_blob(handle, column)
+        return UnsafeRawBufferPointer(start: base, count: base == nil ? 0 : Int(sqlite3_column_bytes(handle, column)))
     }
 
     package func optionalBytes(_ column: Int32) -> [UInt8]? { isNull(column) ? nil : bytes(column) }

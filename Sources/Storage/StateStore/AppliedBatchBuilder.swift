@@ -29,9 +29,10 @@ package struct AppliedBatchBuilder {
         results.append(result)
     }
 
-    /// Returns the entries added since the last call.
+    /// Returns the entries added since the last call. Their revisions can be read on any thread from now on.
     package mutating func takeBatch(of machine: StateMachine, nanoseconds: UInt64) -> AppliedBatch {
         defer { (results, members, authStore) = ([], nil, nil) }
+        machine.publish()
         var batch = AppliedBatch(
             upTo: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index, nanoseconds: nanoseconds,
             results: results, earliestExpiration: machine.earliestExpiration, revisions: machine.revisions, members: members,

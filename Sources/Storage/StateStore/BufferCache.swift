@@ -72,10 +72,14 @@ struct BufferCache<Generation: CacheGeneration> {
 
     /// Starts the generation of the next buffer, when the active one is frozen. Returns the evicted generation so that another
     /// thread can free it.
-    mutating func startNextBuffer(expected: Int) -> Generation {
-        let evicted = old
-        (old, young, bytesRead, bytesPromoted) = (young, Generation(expected: expected), 0, 0)
+    ///
+    /// - Parameter keepsYoung: Lets the young generation serve the next buffer too, and evicts nothing.
+    mutating func startNextBuffer(expected: Int, keepsYoung: Bool = false) -> Generation {
+        (bytesRead, bytesPromoted) = (0, 0)
         bufferNumber += 1
+        if keepsYoung { return Generation(expected: 0) }
+        let evicted = old
+        (old, young) = (young, Generation(expected: expected))
         return evicted
     }
 

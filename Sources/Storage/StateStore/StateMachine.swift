@@ -365,7 +365,7 @@ package final class StateMachine {
     package var revisions: (current: Int64, compacted: Int64) { (mvccStore.current, mvccStore.compacted) }
     package var skippedRevisions: Range<Int64> { mvccStore.skipped }
 
-    var readableRevisions: ReadableRevisions { mvccStore.readableRevisions }
+    package var readableRevisions: ReadableRevisions { mvccStore.readableRevisions }
     var mvccTable: BufferedMVCCTable { mvccStore.table }
 
     /// Evaluates a range or a read-only transaction on this thread.

@@ -69,7 +69,7 @@ struct V3ReadPoolTests {
     @Test("Prefetching changes no result, and each pool keeps one thread when the member is idle")
     func prefetchingIsInvisibleAndEndsWhenIdle() throws {
         let testDir = try TestDirectory()
-        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_PREFETCH_BLOCKS": "0"])
+        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_PREFETCH_WINDOW": "1"])
         let (client, v2) = (V3JSONClient(port: server.port), server.client())
         #expect(try eventually { try client.put("/a", "new") != nil })
         _ = try v2.put("/k", "v2")

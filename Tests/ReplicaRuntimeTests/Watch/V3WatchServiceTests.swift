@@ -90,11 +90,7 @@ struct V3WatchServiceTests {
             host.service.add(watch, to: stream)
         }
         // This read follows the history queries through the apply thread, so both watchers are synced when it completes.
-        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-            host.loop.execute {
-                host.service.read(.range(RangeRequest(KeyRange(key))), isSerializable: true) { _ in continuation.resume() }
-            }
-        }
+        _ = await host.read("/missing")
         for _ in 3...4 { _ = await host.change(put) }
         try await host.onLoop { host.service.cancel(watch: 1, of: stream) }
         try await eventually { try await host.onLoop { sink.calls.last } == "cancelled 1" }

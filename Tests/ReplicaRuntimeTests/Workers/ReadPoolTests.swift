@@ -1,6 +1,7 @@
 import Auth
 import Background
 import Glibc
+import MVCC
 import NIOPosix
 import ReplicaCore
 import StateStore
@@ -15,6 +16,7 @@ final class ReadPoolTests {
     private let directory: TemporaryDirectory
     private let store: StateWriter
     private let pool: ReadPool
+    private let buffers: PublishedBuffers
     private let mailbox: LoopMailbox
     private let threadsAllowed = Shared(Int.max)
     private let started = Shared(0)
@@ -42,8 +44,9 @@ final class ReadPoolTests {
                 run()
             }
         }
+        buffers = try StateMachine(reader: StateReader(path: data.stateDatabase, as: .reader), historyEvents: 10).publishedBuffers
         pool = ReadPool(name: "read", maxThreads: 4, environment)
-        try pool.resume()
+        try pool.resume(buffers)
     }
 
     deinit {
@@ -84,7 +87,23 @@ final class ReadPoolTests {
     @Test func laterReadsOvertakeABlockedOne() async throws {
         try await runFastJobs()
         try await submitAndAwaitStart(blockedJobs(1))
+        // Until a job has lasted a millisecond, its thread counts as available.
+        usleep(2000)
         try await runFastJobs()
+    }
+
+    @Test func readThatWasLeftToAThreadWhichThenBlocksGetsAnother() async throws {
+        try await runFastJobs()
+        let (pool, next, expected) = (pool, jobs(1), started.value + 2)
+        let first = jobs(1) { [isReleased] in
+            pool.submit(next)
+            while !isReleased.value { usleep(1000) }
+        }
+        pool.submit(first)
+        try await eventually(seconds: 60) { [started] in
+            pool.wakeThreads()
+            return started.value == expected
+        }
     }
 
     @Test func residentThreadRunsAllReadsIfNoOtherCanStart() async throws {
@@ -99,8 +118,34 @@ final class ReadPoolTests {
     }
 
     @Test func resultsOfAFewKilobytesCountAgainstTheMailboxLimit() async throws {
-        pool.submit([ReadPool.Job { _ in .leaseKeys(LeaseKeyQuery(lease: 1, .all), [Array(repeating: 1, count: 5000)]) }])
+        let keys = LoopMessage.leaseKeys(LeaseKeyQuery(lease: 1, .all), [Array(repeating: 1, count: 5000)])
+        pool.submit([ReadPool.Job { _ in .message(keys) }])
         try await eventually(seconds: 60) { [mailbox] in mailbox.queuedBytes >= 5000 }
+    }
+
+    @Test func withdrawnJobIsFreedAndNeverRuns() async throws {
+        pool.suspend()
+        weak var held: Shared<Int>?
+        func submitHoldingJob() -> UInt64 {
+            let request = Shared(0)
+            held = request
+            return pool.submit(jobs(1) { request.change { $0 += 1 } }[0], from: [1])
+        }
+        let ticket = submitHoldingJob()
+        #expect(held != nil)
+        pool.withdraw(ticket)
+        #expect(held == nil && pool.count == 0)
+    }
+
+    @Test func onlyAFewShortSingleKeysAreReadWithoutTurns() {
+        func get(_ range: KeyRange) -> Operation { .range(RangeRequest(range)) }
+        let (key, long) = (KeyRange([1]), [UInt8](repeating: 1, count: 2000))
+        let points = [get(key), .txn(Txn(compares: [Compare(key, .equal, .value([1]))], success: [get(key)]))]
+        let scans = [
+            get(KeyRange([1], .open)), get(KeyRange(long)), .txn(Txn(success: Array(repeating: get(key), count: 100))),
+            .txn(Txn(compares: [Compare(key, .equal, .value(long))])), .txn(Txn(failure: [.txn(Txn())])),
+        ]
+        #expect(points.allSatisfy(ReadPools.isPointRead) && !scans.contains(where: ReadPools.isPointRead))
     }
 
     @Test func noReadIsLostWhenThePoolIsSuspendedWhileThreadsWakeUp() async throws {
@@ -108,7 +153,7 @@ final class ReadPoolTests {
             pool.submit(jobs(3))
             pool.suspend()
             pool.submit(jobs(1))
-            try pool.resume()
+            try pool.resume(buffers)
             try await eventually(seconds: 60) { [started] in started.value == 4 * round }
         }
     }

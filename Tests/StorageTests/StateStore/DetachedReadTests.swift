@@ -19,7 +19,7 @@ struct DetachedReadTests {
     }
 
     private func open(now: @escaping () -> Int64 = { 0 }, isRetained: Bool = false) throws -> RevisionReader {
-        try RevisionReader(StateReader(path: store.path, as: .pooledReader), now: now, isRetained: { _ in isRetained })
+        try store.openReader(now: now, isRetained: isRetained)
     }
 
     private func put(_ key: UInt8, _ value: UInt8) throws {
@@ -56,7 +56,7 @@ struct DetachedReadTests {
             return now
         }
         var pending: [SteppedRead] = []
-        var (findings, finished) = ([ReadFindings](), 0)
+        var (findings, finished) = ([BucketCounts](), 0)
         for _ in 0..<700 {
             let request = commands.range(&random, current: store.model.current, compacted: store.model.compacted)
             switch random.below(16) {
@@ -73,7 +73,7 @@ struct DetachedReadTests {
                 findings.append(try read.step(on: file))
                 if read.result == nil { pending.append(read) } else { finished += 1 }
                 try #require(read.result ?? read.expected == read.expected, "\(read.cursor.operation)")
-            // A stale key in the cache would change the results of later writes.
+            // A stale count in the index would change the results of later reads and deletions.
             case 6 where !findings.isEmpty: store.stateMachine.learn(findings.remove(at: random.below(findings.count)))
             default: try change()
             }
@@ -173,19 +173,39 @@ struct DetachedReadTests {
         }
     }
 
-    @Test("A key that a read has found is cached, unless a later write may have changed it")
-    func findingsAreCachedOnlyWhileFresh() throws {
+    @Test func readSeesNoChangeAfterItsRevisionWhetherOrNotThatIsPublished() throws {
         try put(1, 1)
-        try store.fixture.restart()
-        let operation = Operation.range(RangeRequest(KeyRange([1])))
-        let findings = try SteppedRead(operation, store).step(on: open())
-        #expect(!store.stateMachine.isInMemory(operation))
-        store.stateMachine.learn(findings)
-        #expect(store.stateMachine.isInMemory(operation))
+        let operation = Operation.range(RangeRequest(KeyRange([1], .open)))
+        let (early, late) = (SteppedRead(operation, store), SteppedRead(operation, store))
         try put(1, 2)
-        try store.fixture.restart()
-        store.stateMachine.learn(findings)
-        #expect(!store.stateMachine.isInMemory(operation))
+        try put(2, 2)
+        // A range on the apply thread shares the new changes too.
+        _ = try store.stateMachine.read(operation)
+        #expect(try result(of: early, on: open()) == early.expected)
+        store.stateMachine.publish()
+        #expect(try result(of: late, on: open()) == early.expected)
+    }
+
+    @Test func readFromBeyondTheStateStartsAgain() throws {
+        let cursor = ReadCursor(.range(RangeRequest(KeyRange([1]))))
+        cursor.begin(at: ReadableRevisions(current: 9, compacted: 0))
+        _ = try open().step(cursor)
+        #expect(!cursor.hasBegun)
+    }
+
+    @Test func countIndexServesAReadThatWritesHaveOvertaken() throws {
+        let puts = (0..<3000).map { Operation.put(PutRequest(key: [1, UInt8($0 / 100), UInt8($0 % 100)], value: [])) }
+        try store.apply(.operation(.txn(Txn(success: puts))))
+        try store.fixture.flush()
+        var request = RangeRequest(KeyRange([], .open))
+        request.isCountOnly = true
+        store.stateMachine.learn(try SteppedRead(.range(request), store).step(on: open()))
+        let read = SteppedRead(.range(request), store)
+        for key in 2...4 as ClosedRange<UInt8> { try put(key, 1) }
+        try store.apply(.operation(.delete(DeleteRequest(KeyRange([1, 5, 5])))))
+        store.stateMachine.publish()
+        #expect(try read.step(on: open()).isEmpty, "no key was counted in the file")
+        #expect(read.result == read.expected)
     }
 
     @Test func pageLeavesTheCountForTheNextOne() throws {

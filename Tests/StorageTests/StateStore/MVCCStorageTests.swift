@@ -38,9 +38,15 @@ final class MVCCFixture {
         #expect(revision == model.current)
     }
 
-    /// Reads as the apply thread and the read pool do, without other work in between.
+    func openReader(now: @escaping () -> Int64 = { 0 }, isRetained: Bool = false) throws -> RevisionReader {
+        RevisionReader(
+            try StateReader(path: path, as: .pooledReader), stateMachine.publishedBuffers, now: now,
+            isRetained: { _ in isRetained })
+    }
+
+    /// Reads as the read pool does, without other work in between.
     func read(_ request: RangeRequest) throws -> Result<OperationResult, MVCCError>? {
-        let file = try RevisionReader(StateReader(path: path, as: .pooledReader), now: { 0 }, isRetained: { _ in false })
+        let file = try openReader()
         defer { file.close() }
         let read = SteppedRead(.range(request), self)
         while read.result == nil { stateMachine.learn(try read.step(on: file)) }
@@ -89,30 +95,34 @@ final class MVCCFixture {
     }
 }
 
-/// A cursor whose next step is detached already, and the result that the model gives for it.
+/// A cursor that has its revision already, and the result that the model gives for it.
 final class SteppedRead {
     let cursor: ReadCursor
     private(set) var expected: Result<OperationResult, MVCCError>
     private(set) var result: Result<OperationResult, MVCCError>?
     private let store: MVCCFixture
-    private var next: DetachedStep
     private var assembler = ResultAssembler()
 
     init(_ operation: Operation, _ store: MVCCFixture) {
         (cursor, expected, self.store) = (ReadCursor(operation), store.model.read(operation), store)
-        next = store.stateMachine.detachStep(of: cursor)
+        begin()
+    }
+
+    private func begin() {
+        store.stateMachine.publish()
+        cursor.begin(at: store.stateMachine.readableRevisions)
     }
 
     @discardableResult
-    func step(on file: RevisionReader) throws -> ReadFindings {
-        let (page, findings) = try file.run(next)
+    func step(on file: RevisionReader) throws -> BucketCounts {
+        let (page, counts) = try file.step(cursor)
         do { result = assembler.add(try page.get()).map { .success($0) } } catch { result = .failure(error) }
         if !cursor.hasBegun {
             #expect(cursor.oldestRevision < store.model.compacted)
             expected = store.model.read(cursor.operation)
         }
-        if result == nil { next = store.stateMachine.detachStep(of: cursor) }
-        return findings
+        if result == nil { begin() }
+        return counts
     }
 }
 
@@ -230,18 +240,6 @@ struct MVCCStorageTests {
         var request = RangeRequest(KeyRange([1]))
         request.revision = 5001
         #expect(try store.stateMachine.read(.range(request)) == store.model.read(.range(request)))
-    }
-
-    @Test func readThatComparesALargeValueManyTimesKeepsFewCopies() throws {
-        let store = try MVCCFixture(path)
-        try store.apply(.operation(.put(PutRequest(key: [1], value: Array(repeating: 7, count: 1 << 20)))))
-        try store.fixture.flush()
-        try store.fixture.restart()
-        let compare = Compare(KeyRange([1]), .notEqual, .value([]))
-        let file = try RevisionReader(StateReader(path: path, as: .pooledReader), now: { 0 }, isRetained: { _ in false })
-        defer { file.close() }
-        let findings = try SteppedRead(.txn(Txn(compares: Array(repeating: compare, count: 50))), store).step(on: file)
-        #expect((1 << 20..<4 << 20).contains(findings.bytes))
     }
 
     @Test func compactionStepEndsEarlyWhenAskedAndResumes() throws {

@@ -119,7 +119,7 @@ package struct MVCCMetrics: Sendable {
     }
 
     /// A transaction is assumed to take its success branch.
-    mutating func count(read operation: Operation) {
+    package mutating func count(read operation: Operation) {
         switch operation {
         case .range: ranges += 1
         case .txn(let txn):

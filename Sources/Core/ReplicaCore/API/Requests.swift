@@ -40,6 +40,8 @@ package enum RequestToken: Hashable, Sendable {
     case completed
     case proposal(UInt64)
     case read(UInt64)
+    /// A step of `V3Reads`, which only they can withdraw.
+    case v3Read(UInt64)
     case backup(UInt64)
     /// Any request of a connection loop, whose proxy keeps the real token.
     case proxied(UInt64)

@@ -11,7 +11,15 @@ struct ClusterMembership {
     let localID: MemberID
     let configuration: ReplicaConfiguration
     /// The applied members, including removed ones.
-    private(set) var all: [Member] { didSet { (alarms, isLearner) = (Self.alarms(of: all), Self.isLearner(localID, all)) } }
+    private(set) var all: [Member] {
+        didSet {
+            alarms = Self.alarms(of: all)
+            isLearner = Self.isLearner(localID, all)
+            appliedRecords = Self.records(of: all, pendingClientURLs)
+        }
+    }
+    /// Ordered by ID. Cached because every view for the connection loops has them.
+    private var appliedRecords: [MemberRecord]
     /// The alarms of all members. Cached because every v3 write checks them.
     private(set) var alarms: [MemberAlarm]
     /// Whether this member is a learner. Cached because every v3 call checks it.
@@ -46,6 +54,7 @@ struct ClusterMembership {
         self.all = all
         alarms = Self.alarms(of: all)
         isLearner = Self.isLearner(localID, all)
+        appliedRecords = Self.records(of: all, unapplied.clientURLs)
         self.clusterVersion = clusterVersion
         pendingAdditions = unapplied.additions
         pendingPeerURLs = unapplied.peerURLUpdates
@@ -55,6 +64,14 @@ struct ClusterMembership {
 
     private static func isLearner(_ localID: MemberID, _ members: [Member]) -> Bool {
         members.contains { $0.id == localID && $0.isLearner }
+    }
+
+    private static func records(of members: [Member], _ pendingClientURLs: [MemberID: [String]]) -> [MemberRecord] {
+        members.filter { !$0.isRemoved }.sorted { $0.id < $1.id }.map {
+            MemberRecord(
+                id: $0.id.value, name: $0.name, peerURLs: $0.peerURLs,
+                clientURLs: $0.clientURLs.isEmpty ? pendingClientURLs[$0.id] ?? [] : $0.clientURLs, isLearner: $0.isLearner)
+        }
     }
 
     private static func alarms(of members: [Member]) -> [MemberAlarm] {
@@ -79,11 +96,8 @@ struct ClusterMembership {
     ///
     /// - Parameter raftConfiguration: The configuration that Raft currently uses.
     func records(raftConfiguration: Configuration) -> [MemberRecord] {
-        var records = active.map {
-            MemberRecord(
-                id: $0.id.value, name: $0.name, peerURLs: $0.peerURLs,
-                clientURLs: $0.clientURLs.isEmpty ? pendingClientURLs[$0.id] ?? [] : $0.clientURLs, isLearner: $0.isLearner)
-        }
+        guard !pendingAdditions.isEmpty else { return appliedRecords }
+        var records = appliedRecords
         // A new member that the cluster needs for its quorum must find itself in this list in order to join.
         for member in pendingMembers(raftConfiguration: raftConfiguration) {
             records.append(
@@ -91,7 +105,7 @@ struct ClusterMembership {
                     id: member.id.value, name: "", peerURLs: member.peerURLs, clientURLs: pendingClientURLs[member.id] ?? [],
                     isLearner: raftConfiguration.learners.contains(member.id)))
         }
-        return records.count > 1 ? records.sorted { $0.id < $1.id } : records
+        return records.sorted { $0.id < $1.id }
     }
 
     /// Returns the members that Raft counts but whose addition is not applied yet. Additions that a new leader has truncated are

@@ -14,7 +14,6 @@ package enum LoopMessage: Sendable {
     case fetched(Message, [EntryPayload]?)
     case applied(AppliedBatch)
     case read(number: UInt64, ReadResult)
-    case v3Read(number: UInt64, MVCCResult<ReadPage>)
     /// The events found by a history query, and the first revision that is not complete, with the position in it if it is
     /// read in pieces.
     case changes(HistoryQuery, [MVCCEvent], next: Int64, rest: HistoryCursor?)

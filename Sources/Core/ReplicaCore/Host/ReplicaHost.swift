@@ -113,12 +113,8 @@ package protocol StateQueue: AnyObject {
     func sampleStateDisk() -> DiskSample
     /// Result: `read`, even if it is cancelled.
     func read(_ request: V2Read) -> any Cancellable
-    /// Result: `v3Read`, unless it is cancelled. Returns nil if it is too small to be worth cancelling.
-    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)?
     /// Result: `watch` or `watchRejected`. In both cases the path is watched until `unwatch`.
     func watch(_ lookup: V2WatchLookup) -> any Cancellable
-    /// Reports that no client waits for this v3 read any more.
-    func withdrawRead(_ number: UInt64)
     func unwatch(_ path: TreePath)
     /// Result: `changes`. After a query that wants previous values, applied events carry them until
     /// `stopLoadingPrevious`.

@@ -118,13 +118,6 @@ final class CommitPipeline: ReplicaComponent {
         stateQueue.apply(entries)
     }
 
-    /// Whether a read that is queued for the apply thread now sees every write that any member has acknowledged, provided that
-    /// this member knows the cluster's commit index. Without other members, every acknowledged write was applied here.
-    var hasDispatchedAcknowledgedWrites: Bool {
-        pipeline.dispatched >= raft.committed
-            || raft.configuration.learners.isEmpty && raft.machine.members.allSatisfy { $0.id == context.id || $0.isRemoved }
-    }
-
     func recordProgress(applied index: Index) { pipeline.recordProgress(applied: index) }
     func discardTimeline(upTo index: Index) { timeline.discard(upTo: index) }
     func setFlushStall(_ reason: Unavailable?) {

@@ -91,11 +91,11 @@ package final class Proposals: ReplicaComponent {
     /// The reason to reject a change of the membership, of users or of roles, if any.
     var adminRejection: Unavailable? { disk.writeRejection() ?? (tracker.hasAdminCapacity ? nil : .overloaded) }
 
-    /// Proposes an admitted payload for which a client waits. Starts an update if none is in progress.
+    /// Proposes an admitted payload for which a client waits. Starts an update if it needs one.
     func propose(_ payload: EntryPayload, _ completion: ProposalTracker.Completion) {
         let now = timers.monotonic
         tracker.add(payload, start: now, timeout: context.requestTimeout, completion)
-        work.perform { addToBatch(payload) }
+        addToBatch(payload)
     }
 
     // MARK: Group commit
@@ -105,7 +105,7 @@ package final class Proposals: ReplicaComponent {
         var payload = payload
         payload.proposer = context.proposer
         switch tracker.addToBatch(payload) {
-        case .now: proposeBatch()
+        case .now: work.perform { proposeBatch() }
         case .alreadyScheduled: break
         case .endOfTick:
             timers.execute { [self] in
@@ -127,12 +127,12 @@ package final class Proposals: ReplicaComponent {
         if let timerDue, timerDue <= deadline { return }
         timer?.cancel()
         timerDue = deadline
-        timer = timers.schedule(after: deadline - now) { [weak self] in self?.handleTimer() }
+        timer = timers.schedule(after: deadline - now, handleTimer)
     }
 
     private func handleTimer() {
         (timer, timerDue) = (nil, nil)
-        if tracker.isDelaying { work.perform { proposeOrDelay() } }
+        if tracker.isDelaying, !disk.isStopping { work.perform { proposeOrDelay() } }
     }
 
     private func proposeBatch() {

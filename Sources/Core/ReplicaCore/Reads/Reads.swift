@@ -3,7 +3,7 @@ import MVCC
 import Raft
 import V2Store
 
-/// The pending reads of both stores, the other requests that wait for ReadIndex, and the v2 read cache.
+/// The pending v2 reads, the other requests that wait for ReadIndex, and the v2 read cache. v3 reads need only its `view`.
 ///
 ///     serializable    served from the cache, otherwise through the apply thread
 ///     linearizable    waits for ReadIndex (`enqueue` → `release`), then proceeds like a serializable read
@@ -11,7 +11,6 @@ package final class Reads: ReplicaComponent {
     /// The step that follows when the read index is applied.
     private enum Continuation {
         case v2(V2Read, (ReadResult) -> Void)
-        case v3(ReadCursor, (MVCCResult<ReadPage>) -> Void)
         case barrier((Unavailable?) -> Void)
         /// Work of the replica itself. It runs within the update, and is dropped if the round fails.
         case action(() -> Void)
@@ -35,28 +34,20 @@ package final class Reads: ReplicaComponent {
         let timing: RequestTiming
     }
 
-    /// A v3 read on the apply thread.
-    private struct RunningV3Read {
-        let completion: (MVCCResult<ReadPage>) -> Void
-        let timing: RequestTiming
-        let operation: (any Cancellable)?
-    }
-
     let context: ReplicaContext
     /// The applied v2 index, with which the v2 cache is consistent.
     private(set) var keysIndex: UInt64
-    private let pipeline: CommitPipeline
+    private var revisions: ReadableRevisions
     private var waiters = WaitList<Waiter>()
     /// The waiters that will share the next ReadIndex request.
     private var group: [UInt64] = []
     private var runningV2: [UInt64: RunningV2Read] = [:]
-    private var runningV3: [UInt64: RunningV3Read] = [:]
     package let v2Cache: Guarded<ReadCache>
     private var lastNumber: UInt64 = 0
 
-    init(_ context: ReplicaContext, _ state: AppliedState, _ pipeline: CommitPipeline) {
+    init(_ context: ReplicaContext, _ state: AppliedState) {
         self.context = context
-        self.pipeline = pipeline
+        revisions = ReadableRevisions(state)
         keysIndex = state.keysIndex
         v2Cache = Guarded(ReadCache(maxBytes: context.configuration.v2CacheBytes))
         v2Cache.withValue { $0.index = state.keysIndex }
@@ -68,21 +59,23 @@ package final class Reads: ReplicaComponent {
         return lastNumber
     }
 
-    /// Whether a linearizable read needs no ReadIndex round: a single voter is its own quorum.
+    /// Whether a linearizable read needs no ReadIndex round, because every acknowledged write was applied here first.
     ///
     /// A single voter that has just become the leader may hold entries that are committed, and were even acknowledged by the
     /// previous leader, but are not yet known to be. Until its opening entry is applied it uses ReadIndex, which waits for that
-    /// entry.
-    private var skipsReadIndex: Bool {
-        raft.isSingleVoter && raft.isEstablishedLeader && pipeline.hasDispatchedAcknowledgedWrites
+    /// entry. A learner may apply and acknowledge a write before the leader does.
+    private var isAlone: Bool {
+        !raft.hasPeers && raft.isEstablishedLeader
+            && raft.machine.members.allSatisfy { $0.id == context.id || $0.isRemoved }
+    }
+
+    /// A host that reads on other threads must pass on each change before any reply or event that follows it.
+    package var view: ReadView {
+        ReadView(
+            revisions: revisions, rejection: disk.readRejection, isLinearizable: disk.linearizableRejection == nil && isAlone)
     }
 
     // MARK: v2
-
-    /// Whether the cache may serve a linearizable read.
-    package var isCacheCurrent: Bool {
-        skipsReadIndex && disk.readRejection == nil && raft.machine.core.last.index == raft.applied.index
-    }
 
     package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
         disk.readRejection != nil ? nil : v2Cache.withValue { $0.serve(path, recursive: recursive, at: keysIndex) }
@@ -105,10 +98,9 @@ package final class Reads: ReplicaComponent {
         }
         let request = V2Read(number: newNumber(), path: path, isRecursive: recursive, encoder: encoder)
         if quorum {
-            guard skipsReadIndex else { return requestReadIndex(request.number, .v2(request, completion)) }
-            // The read must see everything committed so far. If the loop has seen all of it, the cache is current; otherwise
-            // those entries are ahead of this read in the apply thread's queue.
-            if isCacheCurrent, let cached = cachedFile(request) { return complete(cached) }
+            guard isAlone else { return requestReadIndex(request.number, .v2(request, completion)) }
+            // Every acknowledged write is applied, and so in the cache.
+            if let cached = cachedFile(request) { return complete(cached) }
         }
         dispatch(request, completion)
         return .read(request.number)
@@ -149,42 +141,13 @@ package final class Reads: ReplicaComponent {
         if let completion = read.completion { work.add(.read(Reply(completion, result, completed(read.timing)))) }
     }
 
-    // MARK: v3
-
-    package func read(
-        _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
-    ) -> RequestToken {
-        if let reason = isSerializable ? disk.readRejection : disk.linearizableRejection {
-            completion(.unavailable(reason))
-            return .completed
-        }
-        if cursor.isNewRequest { metrics.counters.mvcc.count(read: cursor.operation) }
-        let number = newNumber()
-        guard isSerializable || skipsReadIndex else { return requestReadIndex(number, .v3(cursor, completion)) }
-        dispatch(cursor, number, completion)
-        return .read(number)
-    }
-
-    private func dispatch(
-        _ cursor: ReadCursor, _ number: UInt64, _ completion: @escaping (MVCCResult<ReadPage>) -> Void,
-        after waiter: Waiter? = nil
-    ) {
-        runningV3[number] = RunningV3Read(
-            completion: completion, timing: dispatchTiming(after: waiter), operation: stateQueue.read(cursor, number: number))
-    }
-
-    func complete(_ number: UInt64, _ result: MVCCResult<ReadPage>) {
-        guard let read = runningV3.removeValue(forKey: number) else { return }
-        work.add(.v3Read(Reply(read.completion, result, completed(read.timing))))
-    }
-
     // MARK: ReadIndex
 
     /// Completes when everything that was committed before the call is applied on this member.
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
         let reason = disk.linearizableRejection
-        if reason == nil, !skipsReadIndex { return requestReadIndex(newNumber(), .barrier(completion)) }
+        if reason == nil, !isAlone { return requestReadIndex(newNumber(), .barrier(completion)) }
         completion(reason)
         return .completed
     }
@@ -235,7 +198,6 @@ package final class Reads: ReplicaComponent {
         case .v2(let request, let completion):
             guard let cached = cachedFile(request) else { return dispatch(request, completion, after: waiter) }
             work.add(.read(Reply(completion, cached, completed(waiter.timing))))
-        case .v3(let cursor, let completion): dispatch(cursor, number, completion, after: waiter)
         case .barrier(let completion): work.add(.barrier(Reply(completion, nil, completed(waiter.timing))))
         case .action(let action): action()
         }
@@ -250,7 +212,6 @@ package final class Reads: ReplicaComponent {
     private func fail(_ waiter: Waiter, _ reason: Unavailable) {
         switch waiter.continuation {
         case .v2(_, let completion): work.add(.read(Reply(completion, ReadResult(.unavailable(reason), index: 0), waiter.timing)))
-        case .v3(_, let completion): work.add(.v3Read(Reply(completion, .unavailable(reason), waiter.timing)))
         case .barrier(let completion): work.add(.barrier(Reply(completion, reason, waiter.timing)))
         case .action: break
         }
@@ -273,30 +234,26 @@ package final class Reads: ReplicaComponent {
 
     func failAll(_ reason: Unavailable) {
         work.inSlices(waiters.removeAll()) { [unowned self] in fail($0, reason) }
-        var (v2, v3) = (exchange(&runningV2, with: [:]), exchange(&runningV3, with: [:]))
+        var v2 = exchange(&runningV2, with: [:])
         let result = ReadResult(.unavailable(reason), index: 0)
-        work.inSlices(v2.keys.sorted() + v3.keys.sorted()) { [unowned work] number in
+        work.inSlices(v2.keys.sorted()) { [unowned work] number in
             work.add(v2.removeValue(forKey: number)?.completion.map { .read(Reply($0, result)) })
-            work.add(v3.removeValue(forKey: number).map { .v3Read(Reply($0.completion, .unavailable(reason), $0.timing)) })
         }
     }
 
     /// Withdraws a read whose client has disconnected. Starts an update if it needs one.
     func withdraw(_ number: UInt64) {
         if waiters.remove(number) != nil { return work.perform { raft.step(.readsAbandoned([number])) } }
-        if let read = runningV2[number] {
-            runningV2[number]?.completion = nil
-            read.operation.cancel()
-        } else {
-            runningV3.removeValue(forKey: number)?.operation?.cancel()
-            stateQueue.withdrawRead(number)
-        }
+        runningV2[number]?.completion = nil
+        runningV2[number]?.operation.cancel()
     }
 
     // MARK: Cache maintenance
 
     func handleApplied(_ batch: AppliedBatch) {
         keysIndex = batch.keysIndex
+        revisions = ReadableRevisions(
+            current: batch.revisions.current, compacted: batch.revisions.compacted, skipped: revisions.skipped)
         v2Cache.withValue { $0.apply(batch) }
     }
 
@@ -305,9 +262,16 @@ package final class Reads: ReplicaComponent {
 
     func handleInstalled(_ state: AppliedState) {
         keysIndex = state.keysIndex
+        revisions = ReadableRevisions(state)
         v2Cache.withValue {
             $0.removeAll()
             $0.index = keysIndex
         }
+    }
+}
+
+extension ReadableRevisions {
+    fileprivate init(_ state: AppliedState) {
+        self.init(current: state.revisions.current, compacted: state.revisions.compacted, skipped: state.skippedRevisions)
     }
 }

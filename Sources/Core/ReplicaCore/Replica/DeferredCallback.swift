@@ -7,7 +7,6 @@ enum DeferredCallback {
     case proposal(Reply<ProposalResult>)
     case read(Reply<ReadResult>)
     case v3Write(Reply<MVCCResult<MVCCOutcome>>)
-    case v3Read(Reply<MVCCResult<ReadPage>>)
     case barrier(Reply<Unavailable?>)
     case admin(Reply<ProposalTracker.AdminOutcome>)
     /// Any infrequent callback.

@@ -95,7 +95,6 @@ final class DeferredWork {
                 case .proposal(let reply): complete(reply)
                 case .read(let reply): complete(reply)
                 case .v3Write(let reply): complete(reply)
-                case .v3Read(let reply): complete(reply)
                 case .barrier(let reply): complete(reply)
                 case .admin(let reply): complete(reply)
                 case .other(let body): body()

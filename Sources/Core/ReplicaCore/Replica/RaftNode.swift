@@ -51,6 +51,8 @@ package final class RaftNode {
     var configuration: Configuration { machine.core.configuration }
     /// Whether this member is the only voter.
     package var isSingleVoter: Bool { machine.isSingleVoter }
+    /// Whether the latest configuration in the log has another voter or a learner.
+    package var hasPeers: Bool { !isSingleVoter || !configuration.learners.isEmpty }
     package var isLeading: Bool { machine.core.role == .leader }
     var hasOtherLeader: Bool { leader != .none && leader != id }
 
@@ -112,7 +114,8 @@ package final class RaftNode {
         let now = timers.monotonicMilliseconds
         let delay = due > now ? min(due - now, Self.maxDelayMilliseconds) : 1
         timerDue = now + delay
-        timer = timers.schedule(after: Int64(delay) * 1_000_000) { [weak self] in self?.handleTimer() }
+        // Not weak: a weak reference makes every later retain of its object slower. `stop` cancels the timer.
+        timer = timers.schedule(after: Int64(delay) * 1_000_000, handleTimer)
     }
 
     /// A day, so that the delay fits in nanoseconds.

@@ -43,7 +43,7 @@ package final class Replica: ReplicaComponent {
         membership = Membership(context, stored)
         pipeline = CommitPipeline(context)
         proposals = Proposals(context, pipeline)
-        reads = Reads(context, stored.state, pipeline)
+        reads = Reads(context, stored.state)
         v2Watches = V2Watches(context)
         v3Watches = V3Watches(context, state: stored.state)
         leases = Leases(context, stored.state, membership, proposals, reads)
@@ -57,7 +57,7 @@ package final class Replica: ReplicaComponent {
         copies = StateCopies(context)
         snapshots = Snapshots(context, copies, pipeline)
         leadership = LeadershipTransfer(context, membership)
-        maintenance = StoreMaintenance(context, reads)
+        maintenance = StoreMaintenance(context)
         startup = Startup(context, membership, proposals, reads)
         health = HealthMonitor(context, pipeline, proposals, reads, leases, copies, v2Watches, v3Watches, startup)
         quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
@@ -114,7 +114,7 @@ package final class Replica: ReplicaComponent {
     /// Withdraws a request whose client has disconnected.
     package func withdraw(_ token: RequestToken) {
         switch token {
-        case .completed, .proxied: break
+        case .completed, .v3Read, .proxied: break
         case .proposal(let request): proposals.withdraw(request)
         case .read(let number): reads.withdraw(number)
         case .backup(let number): copies.withdraw(number)
@@ -222,7 +222,6 @@ package final class Replica: ReplicaComponent {
         case .fetched(let message, let payloads): if !disk.isStopping { raft.step(.fetched(message, payloads)) }
         case .applied(let batch): handleApplied(batch)
         case .read(let number, let result): reads.complete(number, result)
-        case .v3Read(let number, let result): reads.complete(number, result)
         case .changes(let query, let events, let next, let rest): v3Watches.handleHistory(query, events, next: next, rest: rest)
         case .leaseKeys(let query, let keys): leases.handleKeys(of: query, keys)
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)

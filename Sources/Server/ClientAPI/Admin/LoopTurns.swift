@@ -43,8 +43,10 @@ package final class LoopTurns: NIOEventLoopMetricsDelegate {
 
     func record(_ nanoseconds: Int64, of loop: String, at now: NIODeadline) {
         records.withLockedValue {
-            $0[loop]?.removeAll { $0.nanoseconds <= nanoseconds || now - $0.end > Self.window }
-            $0[loop, default: []].append((now, nanoseconds))
+            var turns = $0.removeValue(forKey: loop) ?? []
+            turns.removeAll { $0.nanoseconds <= nanoseconds || now - $0.end > Self.window }
+            turns.append((now, nanoseconds))
+            $0[loop] = turns
         }
     }
 

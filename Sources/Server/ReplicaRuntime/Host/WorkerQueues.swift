@@ -12,10 +12,10 @@ import V2Store
 /// Passes the replica's requests to its worker threads. Confined to the event loop.
 final class WorkerQueues: LogQueue, StateQueue {
     /// Nil until the replica starts.
-    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.v3Reads.points) } } }
+    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.readPools.points) } } }
     private var prefetcher: Prefetcher?
-    /// The v3 reads of this tick, which share one wake-up of the apply thread.
-    private var batchedReads: [V3Reads.Request] = []
+    /// The history queries of this tick, which share one wake-up of the apply thread.
+    private var batchedReads: [HistoryReads.Request] = []
     private let loop: any EventLoop
     private let files: DirectoryFiles
     /// Nanoseconds.
@@ -106,18 +106,6 @@ final class WorkerQueues: LogQueue, StateQueue {
         return scan.cancellation
     }
 
-    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)? {
-        guard V3Reads.isPointRead(cursor.operation) else { return submit(CancellableRead(.read(cursor, number: number))) }
-        addToBatch(.read(cursor, number: number))
-        return nil
-    }
-
-    private func submit(_ read: CancellableRead) -> any Cancellable {
-        addToBatch(.cancellable(read))
-        return read
-    }
-
-    func withdrawRead(_ number: UInt64) { addToBatch(.withdraw(number: number)) }
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
     func readHistory(_ query: HistoryQuery) { addToBatch(.history(query)) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
@@ -146,7 +134,7 @@ final class WorkerQueues: LogQueue, StateQueue {
         threads?.applyWorker.submit(item)
     }
 
-    private func addToBatch(_ read: V3Reads.Request) {
+    private func addToBatch(_ read: HistoryReads.Request) {
         if batchedReads.isEmpty { loop.assumeIsolated().execute(submitBatchedReads) }
         batchedReads.append(read)
         if batchedReads.count == Self.maxBatchedReads { submitBatchedReads() }
@@ -154,7 +142,7 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     private func submitBatchedReads() {
         guard !batchedReads.isEmpty else { return }
-        threads?.applyWorker.submit(.readV3(exchange(&batchedReads, with: [])))
+        threads?.applyWorker.submit(.readHistory(exchange(&batchedReads, with: [])))
     }
 }
 

@@ -23,10 +23,10 @@ final class ProxiedWatches {
 final class ProxiedStream {
     let sink: any MVCCWatchSink
     fileprivate var rewinding: Set<Int64> = []
-    private let send: (@escaping CommandBatch.Command) -> Void
+    private let send: (@escaping CommandBatch.Call) -> Void
     private let number: UInt64
 
-    init(_ sink: any MVCCWatchSink, number: UInt64, send: @escaping (@escaping CommandBatch.Command) -> Void) {
+    init(_ sink: any MVCCWatchSink, number: UInt64, send: @escaping (@escaping CommandBatch.Call) -> Void) {
         (self.sink, self.number, self.send) = (sink, number, send)
     }
 

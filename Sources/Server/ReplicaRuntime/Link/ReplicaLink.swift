@@ -1,4 +1,5 @@
 import MVCC
+import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore
 import V2Store
@@ -15,6 +16,8 @@ package struct ReplicaLink: Sendable {
     /// Each use of a token, on any loop, resets its idle timeout.
     let tokens: Guarded<SimpleTokenStore>
     let v2Cache: Guarded<ReadCache>
+    /// The operations of the reads on all loops.
+    let readCounts: NIOLockedValueBox<MVCCMetrics>
     let threads: ReplicaThreads?
     let storeLimit: StoreLimit
 }
@@ -22,18 +25,29 @@ package struct ReplicaLink: Sendable {
 /// A few of one connection loop's requests, which the replica runs in one piece.
 struct CommandBatch: Sendable {
     /// Runs on the replica's loop. It can capture nothing that belongs to the connection loop.
-    typealias Command = @Sendable (LinkEnd) -> Void
+    typealias Call = @Sendable (LinkEnd) -> Void
+
+    /// Writes have cases of their own, because a closure and its completion would take seven allocations.
+    enum Request: Sendable {
+        case call(Call)
+        case v2Write(number: UInt64, Command, client: [UInt8])
+        case v3Write(number: UInt64, MVCCCommand, client: [UInt8])
+    }
 
     let link: Int
-    let commands: ArraySlice<Command>
+    let commands: ArraySlice<Request>
 }
 
-/// The replica's replies to one connection loop in one tick, in order.
+/// The replies to one connection loop, in order: the replica's of one tick, or the pages that a thread has read.
 struct ReplyBatch: Sendable {
-    /// Events have cases of their own, because a fan-out must not allocate for each watcher.
+    /// The frequent ones have cases of their own, so that they need no allocation.
     enum Reply: Sendable {
         /// Runs on the connection loop. It can capture nothing that belongs to the replica's loop.
         case call(@Sendable (ReplicaProxy) -> Void)
+        case v2Write(number: UInt64, ProposalResult, RequestTiming?)
+        case v3Write(number: UInt64, MVCCResult<MVCCOutcome>, RequestTiming?)
+        /// The result of a step of `V3Reads`.
+        case page(number: UInt64, MVCCResult<ReadPage>)
         /// `event` is an index of `v2Events`.
         case v2Event(watch: UInt64, event: Int, isTwice: Bool)
         case v2Flush(watch: UInt64)

@@ -17,8 +17,9 @@ final class ReplicaLinks {
     private let published: PublishedView
     private var view: ReplicaView
     private var ends: [LinkEnd] = []
+    let readCounts = NIOLockedValueBox(MVCCMetrics())
     private var isFlushScheduled = false
-    /// Whether idle loops must look at the view too, because it may end their watches.
+    /// Whether idle loops must look at the view too, because it may end their watches or reads.
     private var mustWakeAll = false
 
     /// Above this weight of queued commands, the connection loops wait for the replica, and so stop reading their sockets.
@@ -42,7 +43,7 @@ final class ReplicaLinks {
         let link = ReplicaLink(
             number: ends.count, loop: loop, commands: commands, replies: try LoopQueue(to: loop), view: published,
             tokens: service.replica.accounts.tokens, v2Cache: service.replica.reads.v2Cache,
-            threads: service.queues.threads, storeLimit: service.files.storeLimit)
+            readCounts: readCounts, threads: service.queues.threads, storeLimit: service.files.storeLimit)
         ends.append(LinkEnd(self, replies: link.replies))
         return link
     }
@@ -54,17 +55,21 @@ final class ReplicaLinks {
     }
 
     private func runCommands() {
+        service.loop.assertInEventLoop()
         let slice = TimeSlice()
         while !slice.isOver, let batch = commands.take() {
             let end = ends[batch.link]
-            for command in batch.commands { command(end) }
+            for command in batch.commands { end.run(command) }
         }
     }
 
-    /// Runs before the update's messages leave for the peers. A client may hear of a new leader or of new permissions from
-    /// another member, so those cannot wait for the end of the tick.
+    /// Runs before the update's messages leave for the peers. A client may hear of a new leader, of new permissions or of a
+    /// write from another member, so those cannot wait for the end of the tick.
     private func handleUpdate() {
-        if service.replica.accounts.version != view.authVersion || service.replica.statistics.leader != view.status.leader {
+        let replica = service.replica
+        if replica.accounts.version != view.authVersion || replica.statistics.leader != view.status.leader
+            || view.reads.isLinearizable && replica.node.hasPeers
+        {
             publish()
         }
         scheduleFlush()
@@ -73,6 +78,7 @@ final class ReplicaLinks {
     func publish() {
         let new = ReplicaView(of: service, number: view.number + 1)
         if new.authVersion != view.authVersion || new.status.leader != view.status.leader { mustWakeAll = true }
+        if new.reads.rejection != view.reads.rejection { mustWakeAll = true }
         view = new
         published.publish(new)
     }
@@ -95,6 +101,8 @@ final class LinkEnd {
     /// Finished backups that the connection loop has not released.
     var backups: [UInt64: BackupCopy] = [:]
     private(set) lazy var watches = ForwardedWatches(self)
+    unowned let service: ReplicaService
+    unowned let replica: Replica
     private unowned let links: ReplicaLinks
     private let replies: LoopQueue<ReplyBatch>
     private var tokens: [UInt64: RequestToken] = [:]
@@ -103,21 +111,45 @@ final class LinkEnd {
 
     fileprivate init(_ links: ReplicaLinks, replies: LoopQueue<ReplyBatch>) {
         self.links = links
+        service = links.service
+        replica = links.service.replica
         self.replies = replies
     }
 
-    var service: ReplicaService { links.service }
-    var replica: Replica { service.onLoop }
+    fileprivate func run(_ request: CommandBatch.Request) {
+        switch request {
+        case .call(let body): body(self)
+        case .v2Write(let number, let command, let client):
+            track(number) {
+                replica.writes.propose(command, client: client) { [self] in reply(.v2Write(number: number, $0, finish(number))) }
+            }
+        case .v3Write(let number, let command, let client):
+            track(number) {
+                replica.writes.propose(command, client: client) { [self] in reply(.v3Write(number: number, $0, finish(number))) }
+            }
+        }
+    }
 
     /// Starts a request, whose result goes to the completion handler that the proxy keeps under `number`.
     func start<Value: Sendable>(_ number: UInt64, _ begin: (LinkEnd, @escaping (Value) -> Void) -> RequestToken) {
-        starting = number
-        let token = begin(self) { [self] value in
-            if starting == number { starting = nil } else { tokens[number] = nil }
-            let timing = replica.takeTiming()
-            reply(.call { $0.complete(number, with: value, timing) })
+        track(number) {
+            begin(self) { [self] value in
+                let timing = finish(number)
+                reply(.call { $0.complete(number, with: value, timing) })
+            }
         }
+    }
+
+    /// Keeps the token of a request until its `finish`, which may come before `begin` returns.
+    private func track(_ number: UInt64, _ begin: () -> RequestToken) {
+        starting = number
+        let token = begin()
         if starting.take() != nil, token != .completed { tokens[number] = token }
+    }
+
+    private func finish(_ number: UInt64) -> RequestTiming? {
+        if starting == number { starting = nil } else { tokens[number] = nil }
+        return replica.takeTiming()
     }
 
     func withdraw(_ number: UInt64) {
@@ -134,7 +166,8 @@ final class LinkEnd {
     fileprivate func flush(evenIfEmpty: Bool) {
         guard evenIfEmpty || !batch.replies.isEmpty || !batch.receipts.isEmpty else { return }
         watches.endBatch()
-        replies.post(batch)
-        batch = ReplyBatch()
+        let count = batch.replies.count
+        replies.post(exchange(&batch, with: ReplyBatch()))
+        batch.replies.reserveCapacity(min(count, 64))
     }
 }

@@ -16,7 +16,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
 
     package var origin: ResponseOrigin { view.status.origin }
     package var appliedIndex: UInt64 { view.status.appliedIndex }
-    package var revisions: (current: Int64, compacted: Int64) { view.revisions }
+    package var revisions: (current: Int64, compacted: Int64) { (view.reads.revisions.current, view.reads.revisions.compacted) }
     package var isQuarantined: Bool { view.isQuarantined }
     package var quarantinedMembers: [UInt64] { view.quarantinedMembers }
     package var members: [MemberRecord] { view.members }
@@ -52,7 +52,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
     package var followers: [FollowerRecord]? { statistics.followers }
     package var appendCounts: (received: UInt64, sent: UInt64) { statistics.appendCounts }
     package var archiverStatus: ArchiverStatus { statistics.archiver }
-    package func takeTiming() -> RequestTiming? { timing.take() }
+    package func takeTiming() -> RequestTiming? { reads.pending.takeTiming() ?? timing.take() }
 
     package func refreshStatistics(completion: @escaping () -> Void) {
         let store = { [self] (fetched: ReplicaStatistics) in
@@ -62,22 +62,15 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         ask(store) { end, done in done(end.service.statistics) }
     }
 
-    // MARK: Writes and reads
-
-    @discardableResult
-    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
-        call(completion) { $0.replica.writes.propose(command, client: client, completion: $1) }
-    }
-
-    @discardableResult
-    package func propose(
-        _ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void
-    ) -> RequestToken { call(completion) { $0.replica.writes.propose(command, client: client, completion: $1) } }
+    // MARK: Reads
 
     @discardableResult
     package func read(
         _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
-    ) -> RequestToken { call(completion) { $0.replica.reads.read(cursor, isSerializable: isSerializable, completion: $1) } }
+    ) -> RequestToken {
+        if cursor.isNewRequest { link.readCounts.withLockedValue { $0.count(read: cursor.operation) } }
+        return reads.pending.read(cursor, isSerializable: isSerializable, completion: completion)
+    }
 
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
@@ -95,7 +88,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
-        if quorum, view.isLinearizable, encoder != nil, let cached = cached(path, recursive: recursive) {
+        if quorum, view.reads.isLinearizable, encoder != nil, let cached = cached(path, recursive: recursive) {
             completion(ReadResult(cached.outcome, index: view.status.keysIndex))
             return .completed
         }
@@ -221,7 +214,7 @@ extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, I
     }
 
     package func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void) {
-        ask(completion) { $0.replica.maintenance.hash(revision: revision, completion: $1) }
+        reads.pending.hash(revision: revision, completion: completion)
     }
 
     package func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {

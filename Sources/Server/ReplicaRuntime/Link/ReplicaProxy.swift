@@ -1,7 +1,9 @@
 import Auth
 import DequeModule
+import MVCC
 import NIOCore
 import ReplicaCore
+import V2Store
 
 /// Presents the replica to the client APIs on a connection loop. Confined to that loop.
 ///
@@ -12,6 +14,7 @@ package final class ReplicaProxy {
 
     let link: ReplicaLink
     let watches = ProxiedWatches()
+    private(set) lazy var reads = ProxiedReads(self)
     private(set) var view: ReplicaView
     /// As of the last `refreshStatistics`.
     var statistics = ReplicaStatistics()
@@ -19,13 +22,12 @@ package final class ReplicaProxy {
     var timing: RequestTiming?
     /// The index of the v2 read whose completion handler is running.
     var readIndex: UInt64 = 0
-    private var commands: [CommandBatch.Command] = []
-    /// A `Completion` for each call in progress.
-    private var completions: [UInt64: AnyObject] = [:]
+    private var commands: [CommandBatch.Request] = []
+    private var completions: [UInt64: Completion] = [:]
     private var lastNumber: UInt64 = 0
     private var isViewInUse = false
-    /// The rest of a batch of replies. Returns whether it has finished within the slice.
-    private var delivery: ((TimeSlice) -> Bool)?
+    /// The rest of a batch of replies.
+    private var delivery: Delivery?
     private var bulkWork = Deque<() -> Void>()
     /// Those of the batch that is being delivered. Bulk work keeps them, because it may hold the batch's results.
     private var receipts: [LoopMailbox.Receipt] = []
@@ -37,10 +39,39 @@ package final class ReplicaProxy {
     private static let maxBatchCount = 16
     private static let maxSlice = TimeAmount.milliseconds(50)
 
-    private final class Completion<Value> {
+    /// The completion handler of a request in progress.
+    private enum Completion {
+        case v2Write((ProposalResult) -> Void)
+        case v3Write((MVCCResult<MVCCOutcome>) -> Void)
+        /// A `Handler`.
+        case call(AnyObject)
+    }
+
+    private final class Handler<Value> {
         let run: (Value) -> Void
 
         init(_ run: @escaping (Value) -> Void) { self.run = run }
+    }
+
+    /// A batch of replies, with its events in the form that this loop's watchers share.
+    private struct Delivery {
+        let batch: ReplyBatch
+        let v2Events: [SharedEvent]
+        private let v3Events: [SharedMVCCEvent]
+        var rest: Range<Int>
+        private var last: (positions: Range<Int>, events: [SharedMVCCEvent]) = (0..<0, [])
+
+        init(_ batch: ReplyBatch) {
+            self.batch = batch
+            v2Events = batch.v2Events.map { SharedEvent($0) }
+            v3Events = batch.v3Events.map { SharedMVCCEvent($0) }
+            rest = batch.replies.indices
+        }
+
+        mutating func events(at positions: Range<Int>) -> [SharedMVCCEvent] {
+            if positions != last.positions { last = (positions, batch.v3Positions[positions].map { v3Events[$0] }) }
+            return last.events
+        }
     }
 
     /// Called once for a link, on its loop.
@@ -50,7 +81,10 @@ package final class ReplicaProxy {
         link.replies.start { [self] in runSlice() }
         // For periodic work on an idle loop, such as the automatic compaction.
         let proxy = NIOLoopBound(self, eventLoop: link.loop)
-        link.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in proxy.value.withLatestView {} }
+        link.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
+            proxy.value.withLatestView {}
+            proxy.value.reads.tick()
+        }
     }
 
     /// Adopts the latest view, reports a change of permissions, and runs `body`.
@@ -70,6 +104,7 @@ package final class ReplicaProxy {
         let old = view
         view = new
         if new.authVersion != old.authVersion { onAuthChange?() }
+        reads.pending.handleNewView()
     }
 
     package func scheduleBulkWork(_ body: @escaping () -> Void) {
@@ -92,39 +127,36 @@ package final class ReplicaProxy {
     package func deliverReplies() { while !deliverReplies(within: TimeSlice()) {} }
 
     private func deliverReplies(within slice: TimeSlice) -> Bool {
-        while let next = delivery.take() ?? link.replies.take().map(makeDelivery) {
+        while var next = delivery.take() ?? link.replies.take().map(Delivery.init) {
             // After taking the batch, so that the view is at least as new.
-            withLatestView { if !next(slice) { delivery = next } }
-            if delivery != nil { return false }
+            withLatestView {
+                receipts = next.batch.receipts
+                while !slice.isOver, let position = next.rest.popFirst() { deliver(next.batch.replies[position], of: &next) }
+                receipts = []
+            }
+            guard next.rest.isEmpty else {
+                delivery = next
+                return false
+            }
         }
         return true
     }
 
-    private func makeDelivery(of batch: ReplyBatch) -> (TimeSlice) -> Bool {
-        let v2Events = batch.v2Events.map { SharedEvent($0) }
-        let v3Events = batch.v3Events.map { SharedMVCCEvent($0) }
-        var last: (positions: Range<Int>, events: [SharedMVCCEvent]) = (0..<0, [])
-        func events(at positions: Range<Int>) -> [SharedMVCCEvent] {
-            if positions != last.positions { last = (positions, batch.v3Positions[positions].map { v3Events[$0] }) }
-            return last.events
-        }
-        func deliver(_ reply: ReplyBatch.Reply) {
-            switch reply {
-            case .call(let body): body(self)
-            case .v2Event(let watch, let event, let isTwice): watches.push(v2Events[event], to: watch, twice: isTwice)
-            case .v2Flush(let watch): watches.v2[watch]?.sink.flushEvents()
-            case .v3Events(let stream, let watch, let positions, let revision):
-                watches.streams[stream]?.events(events(at: positions), watch: watch, revision: revision)
-            case .v3Hold(let stream, let watch, let positions): watches.streams[stream]?.hold(events(at: positions), watch: watch)
-            case .v3Flush(let stream): watches.streams[stream]?.sink.flush()
-            }
-        }
-        var rest = batch.replies.indices
-        return { [self] slice in
-            receipts = batch.receipts
-            defer { receipts = [] }
-            while !slice.isOver, let next = rest.popFirst() { deliver(batch.replies[next]) }
-            return rest.isEmpty
+    private func deliver(_ reply: ReplyBatch.Reply, of delivery: inout Delivery) {
+        switch reply {
+        case .call(let body): body(self)
+        case .v2Write(let number, let result, let timing):
+            if case .v2Write(let run) = completions.removeValue(forKey: number) { withTiming(timing) { run(result) } }
+        case .v3Write(let number, let result, let timing):
+            if case .v3Write(let run) = completions.removeValue(forKey: number) { withTiming(timing) { run(result) } }
+        case .page(let number, let result): reads.complete(number, result)
+        case .v2Event(let watch, let event, let isTwice): watches.push(delivery.v2Events[event], to: watch, twice: isTwice)
+        case .v2Flush(let watch): watches.v2[watch]?.sink.flushEvents()
+        case .v3Events(let stream, let watch, let positions, let revision):
+            watches.streams[stream]?.events(delivery.events(at: positions), watch: watch, revision: revision)
+        case .v3Hold(let stream, let watch, let positions):
+            watches.streams[stream]?.hold(delivery.events(at: positions), watch: watch)
+        case .v3Flush(let stream): watches.streams[stream]?.sink.flush()
         }
     }
 
@@ -135,16 +167,20 @@ package final class ReplicaProxy {
         return lastNumber
     }
 
-    func send(_ command: @escaping CommandBatch.Command) {
+    func send(_ call: @escaping CommandBatch.Call) { enqueue(.call(call)) }
+
+    private func enqueue(_ request: consuming CommandBatch.Request) {
         link.loop.assertInEventLoop()
-        commands.append(command)
+        commands.append(request)
         guard commands.count == 1 else { return }
         link.loop.assumeIsolated().execute { [self] in
             for start in stride(from: 0, to: commands.count, by: Self.maxBatchCount) {
                 let batch = CommandBatch(link: link.number, commands: commands[start...].prefix(Self.maxBatchCount))
                 link.commands.post(batch, weight: batch.commands.count + (start == 0 ? Self.batchWeight : 0))
             }
+            let count = commands.count
             commands = []
+            commands.reserveCapacity(min(count, Self.maxBatchCount))
         }
     }
 
@@ -155,7 +191,7 @@ package final class ReplicaProxy {
         _ begin: @escaping @Sendable (LinkEnd, @escaping (Value) -> Void) -> RequestToken
     ) -> RequestToken {
         let number = number ?? newNumber()
-        completions[number] = Completion(completion)
+        completions[number] = .call(Handler(completion))
         send { $0.start(number, begin) }
         return .proxied(number)
     }
@@ -171,13 +207,36 @@ package final class ReplicaProxy {
     }
 
     func complete<Value>(_ number: UInt64, with value: Value, _ timing: RequestTiming?) {
-        guard let completion = completions.removeValue(forKey: number) as? Completion<Value> else { return }
+        guard case .call(let handler) = completions.removeValue(forKey: number) else { return }
+        withTiming(timing) { (handler as? Handler<Value>)?.run(value) }
+    }
+
+    private func withTiming(_ timing: RequestTiming?, _ body: () -> Void) {
         self.timing = timing
-        completion.run(value)
+        body()
         self.timing = nil
     }
 
+    @discardableResult
+    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
+        let number = newNumber()
+        completions[number] = .v2Write(completion)
+        enqueue(.v2Write(number: number, command, client: client))
+        return .proxied(number)
+    }
+
+    @discardableResult
+    package func propose(
+        _ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void
+    ) -> RequestToken {
+        let number = newNumber()
+        completions[number] = .v3Write(completion)
+        enqueue(.v3Write(number: number, command, client: client))
+        return .proxied(number)
+    }
+
     package func withdraw(_ token: RequestToken) {
+        if case .v3Read(let number) = token { return reads.pending.withdraw(number) }
         guard case .proxied(let number) = token, completions.removeValue(forKey: number) != nil else { return }
         send { $0.withdraw(number) }
     }

@@ -12,13 +12,11 @@ final class ReplicaView: Sendable {
     let status: ReplicaStatus
     /// `status.now` minus the boot time, with which it advances.
     let clockOffset: Int64
-    let revisions: (current: Int64, compacted: Int64)
     let authStore: V2AuthStore
     let authVersion: UInt64
     let members: [MemberRecord]
     let isLearner: Bool
-    /// Whether this member is alone and has applied its whole log. Every later write is then acknowledged only after a later view.
-    let isLinearizable: Bool
+    let reads: ReadView
     let alarms: [MemberAlarm]
     let isQuarantined: Bool
     let quarantinedMembers: [UInt64]
@@ -27,13 +25,12 @@ final class ReplicaView: Sendable {
     init(of service: ReplicaService, number: UInt64) {
         let replica = service.replica
         self.number = number
-        status = service.status
+        status = replica.statistics.status
         clockOffset = status.now - WallClock.bootTime
-        revisions = replica.v3Watches.revisions
         authStore = replica.accounts.store
         authVersion = replica.accounts.version
-        members = service.members
-        isLinearizable = members.count == 1 && replica.reads.isCacheCurrent
+        members = replica.membership.records
+        reads = replica.reads.view
         isLearner = replica.membership.isLearner
         alarms = replica.alarms.active
         isQuarantined = replica.quarantine.isActive

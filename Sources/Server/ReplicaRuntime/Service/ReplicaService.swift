@@ -129,6 +129,10 @@ package final class ReplicaService: @unchecked Sendable {
 
     var statistics: ReplicaStatistics {
         var counters = replica.statistics.counters(pinnedWALBytes: queues.pinnedWALBytes)
+        links?.readCounts.withLockedValue { reads in
+            counters.mvcc.ranges += reads.ranges
+            counters.mvcc.transactions += reads.transactions
+        }
         counters.mvcc.compactedRows = queues.compactedRows
         counters.hasCorruptFiles = files.survey.latest.hasCorruptFiles
         return ReplicaStatistics(

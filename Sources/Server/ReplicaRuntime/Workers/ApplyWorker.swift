@@ -10,8 +10,8 @@ import StorageFiles
 import Synchronization
 import V2Store
 
-/// The apply thread, which owns the applied state. It applies committed entries, serves v2 reads and the v3 reads that are in
-/// memory, detaches the other v3 reads for the read pools, and passes full write buffers to the flush thread.
+/// The apply thread, which owns the applied state. It applies committed entries, serves v2 reads and the history queries of
+/// watchers, and passes full write buffers to the flush thread.
 ///
 /// All work arrives through one queue and all its own results leave through another, so the loop sees them in a consistent
 /// order. The result of a detached read arrives later than the entries that it reflects, possibly after further ones.
@@ -29,7 +29,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Computes the end of the next slice of keys that have expired by this time.
         case expiry(Int64)
         case unwatch(TreePath)
-        case readV3([V3Reads.Request])
+        case readHistory([HistoryReads.Request])
         /// No watcher needs previous values any more.
         case stopLoadingPrevious
         case leaseKeys(LeaseKeyQuery)
@@ -65,7 +65,8 @@ final class ApplyWorker: @unchecked Sendable {
     private let historyEvents: Int
     let flushWorker: FlushWorker
     private let v2ScanWorker: V2ScanWorker
-    let v3Reads: V3Reads
+    let readPools: ReadPools
+    private let historyReads: HistoryReads
     private let mailbox: LoopMailbox
     private let fail: @Sendable (StorageError) -> Never
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
@@ -125,7 +126,8 @@ final class ApplyWorker: @unchecked Sendable {
         self.mailbox = mailbox
         self.fail = fail
         let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
-        v3Reads = V3Reads(environment) { [inbox] in inbox.wake() }
+        readPools = ReadPools(environment) { [inbox] in inbox.wake() }
+        historyReads = HistoryReads(readPools) { [inbox] in inbox.wake() }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }
 
@@ -146,12 +148,12 @@ final class ApplyWorker: @unchecked Sendable {
 
     func run() {
         do {
-            try v3Reads.resume()
+            try readPools.resume(stateMachine)
             var isStopping = false
             while !isStopping {
                 isStopping = try process(inbox.takeAll(timeoutMilliseconds: waitMilliseconds))
             }
-            v3Reads.suspend()
+            readPools.suspend()
             try flushAll()
         } catch {
             fail(error)
@@ -169,7 +171,7 @@ final class ApplyWorker: @unchecked Sendable {
             completeFlush(removedHash)
             reader.releaseCacheMemory()
         }
-        v3Reads.beginTurn(stateMachine)
+        readPools.beginTurn(stateMachine)
         var messages: [LoopMessage] = []
         for item in items {
             if case .stop = item { isStopping = true } else { try handle(item, &messages) }
@@ -179,9 +181,9 @@ final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: isFlushAwaited)
         try reportExpirySlice(&messages)
         try resumeFlushWaiters(&messages)
-        try v3Reads.startScans(stateMachine, &messages)
+        try historyReads.startScans(stateMachine)
         mailbox.post(messages)
-        v3Reads.submitJobs()
+        historyReads.submitJobs()
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         waitForFlush()
         return isStopping
@@ -214,9 +216,9 @@ final class ApplyWorker: @unchecked Sendable {
             try lookUpHistory(scan, &messages)
         case .resumeWatch(let scan): try lookUpHistory(scan, &messages)
         case .unwatch(let path): stateMachine.watched.remove(path)
-        case .readV3(let requests):
+        case .readHistory(let requests):
             for request in requests {
-                if let message = try v3Reads.handle(request, stateMachine) { append(message, to: &messages) }
+                if let message = try historyReads.handle(request, stateMachine) { append(message, to: &messages) }
             }
         case .stopLoadingPrevious: stateMachine.wantsPrevious = false
         case .leaseKeys(let query): try read(query, &messages)
@@ -324,7 +326,8 @@ final class ApplyWorker: @unchecked Sendable {
             case .listing(let listing) where flushWorker.isStalled:
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
-            case .leaseKeys(let query) where index <= stateMachine.flushed.index: inbox.submit(.readV3([.leaseKeys(query.lease)]))
+            case .leaseKeys(let query) where index <= stateMachine.flushed.index:
+                inbox.submit(.readHistory([.leaseKeys(query.lease)]))
             case .leaseKeys(let query) where flushWorker.isStalled:
                 append(.leaseKeys(query, try stateMachine.keys(ofLease: query.lease)), to: &messages)
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
@@ -340,7 +343,7 @@ final class ApplyWorker: @unchecked Sendable {
     private func install(_ manifest: CopyManifest, _ messages: inout [LoopMessage], _ done: () -> Void) throws(StorageError) {
         try reader.endRead()
         reader.close()
-        v3Reads.suspend()
+        readPools.suspend()
         flushWorker.swapAndWait()
         reader = try StateReader(path: statePath, as: .reader)
         let old = stateMachine
@@ -364,7 +367,7 @@ final class ApplyWorker: @unchecked Sendable {
         done()
         // First, so that the loop discards the results of history queries whose cursors belong to the old file.
         mailbox.post(exchange(&messages, with: []) + [.installed(AppliedState(stateMachine))])
-        try v3Reads.resume()
+        try readPools.resume(stateMachine)
     }
 
     /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in memory until
@@ -395,7 +398,6 @@ final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: false)
         mailbox.post(messages)
         messages.removeAll()
-        v3Reads.submitJobs()
         waitForFlush()
     }
 

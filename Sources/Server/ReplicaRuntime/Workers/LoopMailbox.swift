@@ -21,8 +21,7 @@ extension LoopMessage {
 /// The queue is bounded by its producers: applied results by what the loop has dispatched (`ApplyPipeline`), and large read
 /// results by `postWithBackpressure`.
 final class LoopMailbox: Sendable {
-    /// Large results that the loop has handled, and may have passed on to the connection loops. They count as queued until the
-    /// last reference is released.
+    /// Large results that may be on their way to the connection loops. They count as queued until the last reference is released.
     final class Receipt: Sendable {
         private let mailbox: LoopMailbox
         private let bytes: Int
@@ -66,8 +65,16 @@ final class LoopMailbox: Sendable {
 
     /// Posts large results, blocking while too many bytes of them are queued.
     func postWithBackpressure(_ messages: [LoopMessage], bytes: Int) {
-        drained.wait { queuedBytes <= LoopMailbox.maxQueuedBytes }
+        waitForRoom()
         post(messages, bytes: bytes)
+    }
+
+    func waitForRoom() { drained.wait { queuedBytes <= LoopMailbox.maxQueuedBytes } }
+
+    /// Counts large results that go straight to the connection loops.
+    func makeReceipt(bytes: Int) -> Receipt {
+        self.bytes.withLockedValue { $0 += bytes }
+        return Receipt(self, bytes: bytes)
     }
 
     private static let maxQueuedBytes = 16 << 20

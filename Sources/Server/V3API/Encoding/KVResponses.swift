@@ -20,11 +20,15 @@ struct V3Header: Equatable {
     var fieldBytes: Int { ProtobufSize.message(bytes) }
 }
 
-extension KeyValue {
-    var encodedBytes: Int {
+extension BorrowedKeyValue {
+    fileprivate var encodedBytes: Int {
         ProtobufSize.field(key) + ProtobufSize.field(created) + ProtobufSize.field(modified) + ProtobufSize.field(version)
             + ProtobufSize.field(value) + ProtobufSize.field(lease)
     }
+}
+
+extension KeyValue {
+    var encodedBytes: Int { withBorrowed { $0.encodedBytes } }
 }
 
 /// Hand-written encoders for `RangeResponse`, `PutResponse`, `DeleteRangeResponse` and `TxnResponse`. These are the most frequent
@@ -77,7 +81,7 @@ extension OperationResult {
         var bytes = header.fieldBytes
         switch self {
         case .range(let result):
-            for found in result.keyValues { bytes += ProtobufSize.message(found.encodedBytes) }
+            result.keyValues.forEachBorrowed { bytes += ProtobufSize.message($0.encodedBytes) }
             return bytes + ProtobufSize.field(result.hasMore) + ProtobufSize.field(result.count)
         case .put(let previous): return bytes + (previous.map { ProtobufSize.message($0.encodedBytes) } ?? 0)
         case .deleted(let count, let previous):
@@ -129,13 +133,15 @@ extension ByteBuffer {
 
     /// Writes fields of a `RangeResponse`.
     mutating func writeRange(_ result: RangeResult, isLast: Bool) {
-        for found in result.keyValues { writeKeyValue(2, found) }
+        result.keyValues.forEachBorrowed { writeKeyValue(2, $0) }
         guard isLast else { return }
         writeField(3, result.hasMore)
         writeField(4, result.count)
     }
 
-    mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) {
+    mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) { state.withBorrowed { writeKeyValue(field, $0) } }
+
+    private mutating func writeKeyValue(_ field: UInt8, _ state: BorrowedKeyValue) {
         let bytes = state.encodedBytes
         writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.message(bytes)) { out in
             out.append(messageHead: field, bytes: bytes)

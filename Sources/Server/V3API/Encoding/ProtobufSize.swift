@@ -10,6 +10,7 @@ enum ProtobufSize {
     static func field(_ value: UInt64) -> Int { value == 0 ? 0 : 1 + varint(value) }
     static func field(_ value: Bool) -> Int { value ? 2 : 0 }
     static func field(_ bytes: [UInt8]) -> Int { bytes.isEmpty ? 0 : message(bytes.count) }
+    static func field(_ bytes: UnsafeRawBufferPointer) -> Int { bytes.isEmpty ? 0 : message(bytes.count) }
     /// The size of a field that holds a message of `bytes` bytes. An empty message is not omitted.
     static func message(_ bytes: Int) -> Int { 1 + varint(UInt64(bytes)) + bytes }
 }
@@ -33,10 +34,12 @@ extension OutputRawSpan {
 
     mutating func append(field number: UInt8, _ value: Int64) { append(field: number, UInt64(bitPattern: value)) }
 
-    mutating func append(field number: UInt8, _ bytes: [UInt8]) {
+    mutating func append(field number: UInt8, _ bytes: [UInt8]) { bytes.withUnsafeBytes { append(field: number, $0) } }
+
+    mutating func append(field number: UInt8, _ bytes: UnsafeRawBufferPointer) {
         if bytes.isEmpty { return }
         append(messageHead: number, bytes: bytes.count)
-        append(bytes)
+        append(copying: bytes)
     }
 
     /// Appends the tag and length of a nested message.

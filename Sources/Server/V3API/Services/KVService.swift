@@ -14,9 +14,10 @@ final class KVService {
     func range(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {
             let (request, isSerializable) = try KVRequests.range(message)
-            try context.authorizer.checkPermissions(of: caller, to: .range(request))
-            context.noteRequest(.range(request), isReadOnly: true, by: caller)
-            read(.range(request), isSerializable: isSerializable, caller, completion)
+            let operation = Operation.range(request)
+            try context.authorizer.checkPermissions(of: caller, to: operation)
+            context.noteRequest(operation, isReadOnly: true, by: caller)
+            read(operation, isSerializable: isSerializable, caller, completion)
         } catch {
             completion(.failure(error))
         }

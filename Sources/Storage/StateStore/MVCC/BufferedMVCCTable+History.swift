@@ -177,7 +177,8 @@ extension BufferedMVCCTable {
         // Many other keys may lie between those of a lease, and their values are not needed.
         let (point, scansValues) = (ReadPoint(change: tombstone.first - 1), wantsPrevious && tombstone.target.lease == nil)
         _ = try withView { (view) throws(StorageError) in
-            try view.merge(range, at: point, withValues: scansValues) { (state) throws(StorageError) in
+            try view.merge(range, at: point, withValues: scansValues) { (row) throws(StorageError) in
+                let state = KeyValue(copying: row)
                 guard scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) else { return false }
                 guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else { return true }
                 var previous = scansValues ? state : nil

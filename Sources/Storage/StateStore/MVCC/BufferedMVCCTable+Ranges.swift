@@ -5,17 +5,17 @@ import StorageFiles
 /// Ranges and old revisions, which this thread reads through a `MergedView` as the read pools do.
 extension BufferedMVCCTable {
     func withView<Value>(_ body: (MergedView) throws(StorageError) -> Value) throws(StorageError) -> Value {
-        let (value, findings) = try reader.withSnapshot { () throws(StorageError) in
+        let (value, counts) = try reader.withSnapshot { () throws(StorageError) in
             let view = MergedView(snapshot(), rows, stored: try mapErrors(rows.counters))
-            return (try body(view), view.findings)
+            return (try body(view), view.counts)
         }
-        learn(findings)
+        learn(counts)
         return value
     }
 
-    package func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
-        throws(StorageError) -> KeyRange?
-    {
+    package func scan(
+        _ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool
+    ) throws(StorageError) -> KeyRange? {
         try withView { (view) throws(StorageError) in
             try view.scan(range, at: revision, isDescending: isDescending, withValues: withValues, body)
         }

@@ -72,7 +72,8 @@ extension BufferedMVCCTable {
         throws(StorageError)
     {
         switch target {
-        case .range(let range): _ = try scan(range, at: nil, isDescending: false, withValues: withValues, body)
+        case .range(let range):
+            _ = try scan(range, at: nil, isDescending: false, withValues: withValues) { body(KeyValue(copying: $0)) }
         case .lease(let id):
             try visitKeys(ofLease: id) { (key) throws(StorageError) in
                 body(try (isIndexOnly ? nil : state(of: key, at: nil, withValue: withValues)) ?? KeyValue(key: key))

@@ -33,9 +33,13 @@ package final class BufferedMVCCTable: MVCCTable {
     private var lastRead: LastRead?
     private(set) var leases: StoredLeases
     private let pageCounts = PageCountCache()
+    let published: PublishedBuffers
     private var countIndex = RangeCountIndex()
     /// The revision of the last change.
     private(set) var latestRevision: Int64
+
+    /// The size up to which a cache generation outlasts its write buffer, so that most puts to a small store read nothing.
+    private static var generationBytes: Int { CacheScale.scale(12 << 20) }
 
     private struct LastRead {
         let key: KeyCache.Key
@@ -48,6 +52,10 @@ package final class BufferedMVCCTable: MVCCTable {
         rows = reader.mvcc
         active = MVCCWriteBuffer(first: counters.change + 1)
         self.leases = leases
+        published = PublishedBuffers(
+            BufferSnapshot.Unsorted(
+                active: active.shared, storedRevision: counters.current, latestRevision: counters.current, pageCounts: pageCounts)
+        )
     }
 
     /// The number of the last change.
@@ -208,19 +216,22 @@ package final class BufferedMVCCTable: MVCCTable {
     /// Freezes the active buffer and returns it for flushing. The previous flush must be complete.
     func freeze() -> MVCCWriteBuffer {
         active.leasesChecksum = leases.checksum
+        active.share()
         frozen = active
         var buffer = active
         // Reserve slightly more than last time, because growing near the end would copy everything.
         let expected = min(buffer.changes.count, 1 << 15) / 8 * 9
-        buffer.retiredCache = cache.startNextBuffer(expected: expected)
+        buffer.retiredCache = cache.startNextBuffer(expected: expected, keepsYoung: cache.young.bytes < Self.generationBytes)
         active = MVCCWriteBuffer(first: buffer.end, expected: expected)
         return buffer
     }
 
     /// Drops the frozen buffer after its commit. Returns it so that another thread can free it.
     func dropFrozen() -> MVCCWriteBuffer? {
-        defer { (frozen, tombstones) = (nil, active.tombstones) }
-        return frozen
+        let dropped = frozen.take()
+        tombstones = active.tombstones
+        publish()
+        return dropped
     }
 
     /// As in `BufferedNodeTable`.
@@ -238,51 +249,36 @@ package final class BufferedMVCCTable: MVCCTable {
 
     func bufferedChange(_ change: Int64) -> MVCCChange? { active[change] ?? frozen?[change] }
 
-    /// - Parameter key: The only key that will be read. If the cache lacks it, so do the buffers, which need not be sorted then.
-    func snapshot(for key: KeyBytes? = nil) -> BufferSnapshot {
-        let isUnchanged = key.map { findCached($0) == nil } ?? false
-        return BufferSnapshot(
-            buffers: isUnchanged ? [] : [active.sortedChanges(), frozen?.sortedChanges() ?? SortedChanges()],
-            tombstones: tombstones,
-            storedRevision: storedRevision, latestRevision: latestRevision, countIndex: countIndex, pageCounts: pageCounts)
+    // MARK: Snapshots
+
+    func snapshot() -> BufferSnapshot { BufferSnapshot(unsortedSnapshot()) }
+
+    /// Shows the changes so far to other threads. Called between two entries.
+    func publish() { published.publish(unsortedSnapshot()) }
+
+    private func unsortedSnapshot() -> BufferSnapshot.Unsorted {
+        active.share()
+        return BufferSnapshot.Unsorted(
+            active: active.shared, frozen: frozen?.shared, tombstones: tombstones, storedRevision: storedRevision,
+            latestRevision: latestRevision, countIndex: countIndex, pageCounts: pageCounts)
+    }
+
+    /// Takes over the counts whose transaction lacked only changes that are still in the write buffers.
+    func learn(_ counts: BucketCounts) {
+        for bucket in counts.all where bucket.storedRevision >= storedRevision {
+            var buffers = snapshot()
+            // Or each bucket would copy the index.
+            buffers.countIndex = RangeCountIndex()
+            if buffers.hasTombstone(in: bucket.range, after: bucket.storedRevision, at: ReadPoint()) { continue }
+            countIndex.add(bucket.range, storedKeys: bucket.keys) {
+                buffers.addedKeys(in: bucket.range, after: bucket.storedRevision, at: ReadPoint())
+            }
+        }
     }
 
     // MARK: Cache
 
     func findCached(_ key: KeyBytes) -> CachedKey? { cache.find(KeyCache.Key(key)) }
-
-    /// Whether the latest state of a key, with its value, is known without the database.
-    func isInMemory(_ key: KeyBytes) -> Bool {
-        let key = KeyCache.Key(key)
-        guard let cached = cache.find(key) else { return !existenceFilter.mayContain(key.bytes.bytes) }
-        lastRead = LastRead(key: key, cached: cached)
-        return cached.hasValue
-    }
-
-    /// Takes over the findings whose transaction lacked only changes that are still in the write buffers.
-    func learn(_ findings: ReadFindings) {
-        for (finding, revision) in findings.all where revision >= storedRevision {
-            switch finding {
-            case .key(let key, let row): if tombstones.isEmpty { learn(key, row) }
-            case .bucket(let range, let keys):
-                var buffers = snapshot()
-                // Or each bucket would copy the index.
-                buffers.countIndex = RangeCountIndex()
-                if buffers.hasTombstone(in: range, after: revision, at: ReadPoint()) { continue }
-                countIndex.add(range, storedKeys: keys) { buffers.addedKeys(in: range, after: revision, at: ReadPoint()) }
-            }
-        }
-    }
-
-    /// The cache has every key that a write buffer has changed, so the row of any other is its latest state.
-    private func learn(_ key: KeyBytes, _ latest: CachedKey) {
-        guard latest.state?.value.count ?? 0 < BufferCache<KeyCache>.maxBytesRead / 16 else { return }
-        let key = KeyCache.Key(key)
-        // Only a missing value is added to what is cached.
-        if let cached = cache.find(key), cached.hasValue || cached.change != latest.change { return }
-        lastRead = nil
-        addToCache(latest, at: key)
-    }
 
     private func addToCache(_ cached: CachedKey, at key: KeyCache.Key) {
         if cached.bufferNumber == 0 {

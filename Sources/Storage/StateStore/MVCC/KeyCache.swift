@@ -1,6 +1,6 @@
 import MVCC
 
-/// One generation of the MVCC key cache. It lives for two write buffers, only grows, and is dropped as a whole.
+/// One generation of the MVCC key cache. It lives for at least two write buffers, only grows, and is dropped as a whole.
 ///
 /// A `Dictionary` would rehash the key for each lookup and dereference every key that it probes. Here a key is hashed once for
 /// all generations, and probing uses a compact table of hashes (open addressing, linear probing). The entries are stored
@@ -29,6 +29,8 @@ struct KeyCache: CacheGeneration, Sendable {
     private var slots: [Slot]
     private var keys: [KeyBytes] = []
     private var values: [CachedKey] = []
+    /// The approximate size in memory.
+    private(set) var bytes = 0
 
     /// - Parameter expected: The number of keys to reserve capacity for.
     init(expected: Int = 0) {
@@ -52,7 +54,9 @@ struct KeyCache: CacheGeneration, Sendable {
 
     mutating func set(_ value: consuming CachedKey, at key: Key) {
         let slot = slot(of: key)
+        bytes += Self.bytes(of: value, at: key)
         guard slots[slot].index < 0 else {
+            bytes -= Self.bytes(of: values[Int(slots[slot].index)], at: key)
             values[Int(slots[slot].index)] = value
             return
         }

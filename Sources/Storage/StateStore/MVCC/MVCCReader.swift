@@ -6,6 +6,7 @@ import V2Store
 final class MVCCReader {
     private let connection: Connection
     private let selectNewest: Statement
+    private let selectState: Statement
     private let selectKeysAfter: Statement
     private let selectDeletion: Statement
     private let selectValue: Statement
@@ -21,6 +22,11 @@ final class MVCCReader {
         self.connection = connection
         selectNewest = try connection.prepare(
             "SELECT change, revision, created, version, lease, sum, value FROM newest WHERE key = ?")
+        selectState = try connection.prepare(
+            """
+            SELECT NULL, \(Self.stateColumns), \(Self.valueColumn) FROM newest LEFT JOIN revisions AS long
+            ON long.change = CASE WHEN sum IS NOT NULL AND newest.revision <= ?2 THEN newest.change END WHERE newest.key = ?1
+            """)
         selectKeysAfter = try connection.prepare("SELECT key FROM newest WHERE key > ? ORDER BY key LIMIT ?")
         selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
         selectValue = try connection.prepare("SELECT value FROM revisions WHERE change = ?")
@@ -39,6 +45,25 @@ final class MVCCReader {
         try selectNewest.bind(1, blob: key.bytes)
         defer { selectNewest.reset() }
         return try selectNewest.step() ? MVCCReader.cachedKey(selectNewest, 0, key: key.bytes) : nil
+    }
+
+    private static let stateColumns = "newest.change, newest.revision, newest.created, newest.version, newest.lease"
+    /// Needs the row of `revisions` as `long`. A join opens its cursor once, and a subquery for each row.
+    private static let valueColumn = "CASE WHEN sum IS NULL THEN newest.value ELSE long.value END"
+
+    /// As `newest`, without the value's sum, but with the value if the state is not later than `revision`.
+    func newest(_ key: KeyBytes, withValueUpTo revision: Int64) throws(SQLiteError) -> CachedKey? {
+        let row = selectState
+        try row.bind(1, blob: key.bytes)
+        try row.bind(2, revision)
+        defer { row.reset() }
+        guard try row.step() else { return nil }
+        let (change, modified) = (row.integer(1), row.integer(2))
+        if modified <= revision, row.isNull(6) { throw missing(change) }
+        let state = KeyValue(
+            key: key.bytes, value: row.bytes(6), created: row.integer(3), modified: modified, version: row.integer(4),
+            lease: row.integer(5))
+        return CachedKey(state: state, hasValue: modified <= revision, change: change)
     }
 
     /// Decodes the columns change, revision, created, version, lease, sum and value, starting at column `first`.
@@ -219,21 +244,25 @@ final class MVCCReader {
             self.withValues = withValues
         }
 
+        /// Valid until the next call of `next` or `stop`.
         struct Row {
-            let key: KeyBytes
-            let known: CachedKey
+            /// Its version is 0 for a deleted key.
+            let state: BorrowedKeyValue
+            let change: Int64
+
+            /// A copy that stays valid.
+            var known: CachedKey { CachedKey(state: state.version == 0 ? nil : KeyValue(copying: state), change: change) }
         }
 
-        /// The next key, with its value if requested. A deleted key, if included, has no state.
+        /// The next key, with its value if requested.
         func next() throws(SQLiteError) -> Row? {
             guard try rows.step() else { return nil }
-            let key = KeyBytes(rows.bytes(0))
-            if rows.integer(4) == 0 { return Row(key: key, known: CachedKey(state: nil, change: rows.integer(1))) }
-            if withValues, rows.isNull(6) { throw MVCCReader.missing(rows.integer(1), in: file) }
-            let state = KeyValue(
-                key: key.bytes, value: withValues ? rows.bytes(6) : [], created: rows.integer(3), modified: rows.integer(2),
-                version: rows.integer(4), lease: rows.integer(5))
-            return Row(key: key, known: CachedKey(state: state, hasValue: withValues, change: rows.integer(1)))
+            let (change, version) = (rows.integer(1), rows.integer(4))
+            if withValues, version != 0, rows.isNull(6) { throw MVCCReader.missing(change, in: file) }
+            let state = BorrowedKeyValue(
+                key: rows.borrowedBytes(0), value: rows.borrowedBytes(6), created: rows.integer(3), modified: rows.integer(2),
+                version: version, lease: rows.integer(5))
+            return Row(state: state, change: change)
         }
 
         func stop() { rows.reset() }
@@ -275,21 +304,19 @@ final class MVCCReader {
     func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false) throws(SQLiteError)
         -> RowCursor
     {
-        let (condition, end) = MVCCReader.condition(range)
+        let end = range.upperBound
         let kind = CursorKind(
             end: end == nil ? 0 : 1, withValues: withValues, withDeleted: withDeleted, isDescending: isDescending)
         let statement: Statement
         if let cached = cursorStatements[kind] {
             statement = cached
         } else {
-            let value =
-                withValues
-                ? "CASE WHEN sum IS NULL THEN value ELSE (SELECT long.value FROM revisions AS long WHERE long.change = newest.change) END"
-                : "NULL"
-            let newest = "SELECT key, change, revision, created, version, lease, \(value) FROM newest WHERE \(condition)"
-            let deleted = " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(condition)"
+            let join = "LEFT JOIN revisions AS long ON long.change = CASE WHEN sum IS NOT NULL THEN newest.change END"
+            let source = withValues ? "\(Self.valueColumn) FROM newest \(join)" : "NULL FROM newest"
+            let newest = "SELECT newest.key, \(Self.stateColumns), \(source) WHERE \(Self.condition(range, on: "newest.key").sql)"
+            let deleted = " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(Self.condition(range).sql)"
             statement = try connection.prepare(
-                newest + (withDeleted ? deleted : "") + " ORDER BY key" + (isDescending ? " DESC" : ""))
+                newest + (withDeleted ? deleted : "") + " ORDER BY 1" + (isDescending ? " DESC" : ""))
             cursorStatements[kind] = statement
         }
         try statement.bind(1, blob: range.start)
@@ -297,8 +324,8 @@ final class MVCCReader {
         return RowCursor(statement, file: connection.path, withValues: withValues)
     }
 
-    static func condition(_ range: KeyRange) -> (sql: String, end: [UInt8]?) {
-        (range.end == .open ? "key >= ?1" : "key >= ?1 AND key < ?2", range.upperBound)
+    static func condition(_ range: KeyRange, on key: String = "key") -> (sql: String, end: [UInt8]?) {
+        (range.end == .open ? "\(key) >= ?1" : "\(key) >= ?1 AND \(key) < ?2", range.upperBound)
     }
 
     private var countStatements: [Bool: Statement] = [:]

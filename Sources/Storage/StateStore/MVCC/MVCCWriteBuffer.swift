@@ -78,8 +78,9 @@ struct MVCCWriteBuffer: Sendable {
     /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply thread.
     var retiredCache = KeyCache()
 
-    /// The first of `changes`, and all before the last tombstone. Built lazily, because range reads are rarer than changes.
-    private var sorted = SortedChanges()
+    /// The first `sharedCount` of `changes`, which include all before the last tombstone.
+    let shared = SharedChanges()
+    private var sharedCount = 0
 
     /// - Parameter expected: The number of changes to reserve capacity for.
     init(first: Int64, expected: Int = 0) {
@@ -115,13 +116,8 @@ struct MVCCWriteBuffer: Sendable {
 
     mutating func append(_ tombstone: RangeTombstone) {
         bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count
-        _ = sortedChanges()
+        share()
         tombstones.append(tombstone)
-    }
-
-    /// Whether this buffer changed the key before one of its tombstones.
-    func hasChanged(_ key: KeyBytes, before tombstone: RangeTombstone) -> Bool {
-        sorted.last(of: key, at: ReadPoint(change: tombstone.first - 1)) != nil
     }
 
     /// Far more than its memory, so that a buffer is full before it has many: each lookup in the database checks all of them.
@@ -144,11 +140,12 @@ struct MVCCWriteBuffer: Sendable {
         bytes += 64 * change.deadlines.count
     }
 
-    mutating func sortedChanges() -> SortedChanges {
-        for offset in sorted.count..<changes.count {
-            sorted.insert(changes[offset], number: number(at: offset, after: tombstones.last))
-        }
-        return sorted
+    /// Adds the new changes to `shared`.
+    mutating func share() {
+        guard sharedCount < changes.count else { return }
+        let numbers = number(at: sharedCount, after: tombstones.last)...
+        shared.append(zip(numbers, changes[sharedCount...]).lazy.map(SortedChanges.Element.init))
+        sharedCount = changes.count
     }
 }
 

@@ -73,6 +73,7 @@ extension MVCCWriteBuffer {
         let tombstone = tombstones[index]
         let earlier = tombstones[..<index].filter { $0.target.mayOverlap(tombstone.target) }
         var buffered = tombstone.bufferedKeys.filter { $0.value >= first }.sorted { $0.key < $1.key }[...]
+        let (changed, before) = (shared.sort(), ReadPoint(change: tombstone.first - 1))
         func visitBuffered(before key: KeyBytes?) throws(StorageError) {
             while let next = buffered.first, key.map({ next.key < $0 }) ?? true {
                 buffered.removeFirst()
@@ -87,7 +88,7 @@ extension MVCCWriteBuffer {
             defer { rows.stop() }
             while let cached = try mapErrors({ () throws(SQLiteError) in try rows.next() }), let state = cached.state {
                 let key = KeyBytes(state.key)
-                if hasChanged(key, before: tombstone) || earlier.hide(state, writtenBy: cached.change) { continue }
+                if changed.last(of: key, at: before) != nil || earlier.hide(state, writtenBy: cached.change) { continue }
                 try visitBuffered(before: key)
                 try body(state, cached)
             }

@@ -15,16 +15,13 @@ struct SortedChanges: Sendable {
 
     /// Invariant: no chunk is empty.
     private var chunks: [[Element]] = []
-    private(set) var count = 0
 
     private static let maxChunkSize = 64
 
-    /// - Precondition: `number` is the highest so far.
-    mutating func insert(_ change: MVCCChange, number: Int64) {
-        count += 1
-        let element = Element(number: number, change: change)
+    /// - Precondition: The element's number is the highest so far.
+    mutating func insert(_ element: Element) {
         guard !chunks.isEmpty else { return chunks.append([element]) }
-        let (chunk, offset) = boundary { change.key < $0.change.key }
+        let (chunk, offset) = boundary { element.change.key < $0.change.key }
         chunks[chunk].insert(element, at: offset)
         guard chunks[chunk].count == Self.maxChunkSize else { return }
         chunks.insert(Array(chunks[chunk].suffix(Self.maxChunkSize / 2)), at: chunk + 1)

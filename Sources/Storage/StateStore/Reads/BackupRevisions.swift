@@ -36,11 +36,13 @@ package struct BackupRevisions {
     /// Visits the keys of an uncompacted revision in order.
     package func forEachKey(at revision: Int64, _ body: (KeyValue) -> Void) throws(StorageError) {
         let empty = BufferSnapshot(
-            buffers: [], tombstones: [], storedRevision: latestRevision, latestRevision: latestRevision,
-            countIndex: RangeCountIndex(), pageCounts: PageCountCache())
+            BufferSnapshot.Unsorted(
+                active: SharedChanges(), storedRevision: latestRevision, latestRevision: latestRevision,
+                pageCounts: PageCountCache())
+        )
         let view = MergedView(empty, rows, stored: try mapErrors { () throws(SQLiteError) in try rows.counters() })
         _ = try view.scan(KeySelection(.v3, prefix: []).range, at: revision, isDescending: false, withValues: true) {
-            body($0)
+            body(KeyValue(copying: $0))
             return true
         }
     }

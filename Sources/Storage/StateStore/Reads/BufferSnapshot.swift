@@ -9,11 +9,22 @@ struct ReadPoint {
     func sees(_ revision: Int64, change: Int64) -> Bool { revision <= self.revision && change <= self.change }
 }
 
-/// All that the write buffers know at one moment and a reader of the state database lacks. Making one copies nothing.
+/// All that the write buffers know at one moment and a reader of the state database lacks.
 ///
 /// Invariant: it has every change after `storedRevision` and up to `latestRevision`. Any transaction of the file that has reached
-/// `storedRevision` therefore has all the rest of any revision up to that moment, until a compaction.
+/// `storedRevision` therefore has all the rest of any revision up to that moment, until a compaction. It may have later changes too.
 struct BufferSnapshot: Sendable {
+    /// The parts of a snapshot, which the apply thread collects without copying or sorting anything.
+    struct Unsorted: Sendable {
+        var active: SharedChanges
+        var frozen: SharedChanges?
+        var tombstones: [RangeTombstone] = []
+        var storedRevision: Int64
+        var latestRevision: Int64
+        var countIndex = RangeCountIndex()
+        let pageCounts: PageCountCache
+    }
+
     /// The newest first.
     let buffers: [SortedChanges]
     let tombstones: [RangeTombstone]
@@ -22,6 +33,15 @@ struct BufferSnapshot: Sendable {
     /// The counts at `latestRevision`.
     var countIndex: RangeCountIndex
     let pageCounts: PageCountCache
+
+    init(_ parts: Unsorted) {
+        buffers = [parts.active.sort(), parts.frozen?.sort() ?? SortedChanges()]
+        tombstones = parts.tombstones
+        storedRevision = parts.storedRevision
+        latestRevision = parts.latestRevision
+        countIndex = parts.countIndex
+        pageCounts = parts.pageCounts
+    }
 
     /// The last buffered change of a key at `point`, as the state that it leaves.
     func lookUp(_ key: KeyBytes, at point: ReadPoint) -> CachedKey? {
@@ -46,6 +66,16 @@ struct BufferSnapshot: Sendable {
 
     func hasTombstone(in range: KeyRange, after revision: Int64, at point: ReadPoint) -> Bool {
         tombstones(after: revision, at: point).contains { $0.deletion.range.intersection(range) != nil }
+    }
+
+    /// As `RangeCountIndex.count`, at any revision that the buffers reach back to. Writes overtake a read on its way to a thread.
+    func indexedCount(of range: KeyRange, at revision: Int64) -> (count: Int64, rest: [KeyRange])? {
+        guard let known = countIndex.count(range) else { return nil }
+        if revision >= latestRevision { return known }
+        let latest = ReadPoint(revision: latestRevision)
+        guard revision >= storedRevision, !hasTombstone(in: range, after: revision, at: latest) else { return nil }
+        let addedToRest = known.rest.reduce(0) { $0 + addedKeys(in: $1, after: revision, at: latest) }
+        return (known.count - addedKeys(in: range, after: revision, at: latest) + addedToRest, known.rest)
     }
 
     /// The keys that single changes have created in a range, less those that they have deleted.

@@ -12,15 +12,22 @@ final class MergedView: MVCCView {
     private let buffers: BufferSnapshot
     private let rows: MVCCReader
     private let stored: MVCCCounters
-    private let isOverdue: () -> Bool
-    private(set) var findings = ReadFindings()
+    private let clock: (() -> Int64)?
+    private let deadline: Int64
+    private(set) var counts = BucketCounts()
 
-    /// - Parameter stored: The counters in the transaction, which has reached `buffers.storedRevision`.
-    init(_ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, isOverdue: @escaping () -> Bool = { false }) {
-        (self.buffers, self.rows, self.stored, self.isOverdue) = (buffers, rows, stored, isOverdue)
+    /// - Parameters:
+    ///   - stored: The counters in the transaction, which has reached `buffers.storedRevision`.
+    ///   - deadline: The time of `clock` from which the view yields.
+    init(_ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, clock: (() -> Int64)? = nil, deadline: Int64 = 0) {
+        self.buffers = buffers
+        self.rows = rows
+        self.stored = stored
+        self.clock = clock
+        self.deadline = deadline
     }
 
-    var shouldYield: Bool { isOverdue() }
+    var shouldYield: Bool { clock.map { $0() >= deadline } ?? false }
 
     // MARK: Keys
 
@@ -31,12 +38,8 @@ final class MergedView: MVCCView {
     func state(of key: KeyBytes, at point: ReadPoint, withValue: Bool) throws(StorageError) -> KeyValue? {
         if let buffered = buffers.lookUp(key, at: point) { return buffered.state?.with(value: withValue) }
         return try mapErrors { () throws(SQLiteError) in
-            var row = try rows.newest(key) ?? CachedKey(state: nil, change: MVCCChange.unknown)
-            if withValue, !row.hasValue, let state = row.state, state.modified <= point.revision {
-                row.state?.value = try rows.value(of: row.change)
-                row.hasValue = true
-            }
-            findings.add(.key(key, row), storedRevision: stored.current)
+            let found = try rows.newest(key, withValueUpTo: withValue ? point.revision : 0)
+            let row = found ?? CachedKey(state: nil, change: MVCCChange.unknown)
             return try state(of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
         }
     }
@@ -57,7 +60,7 @@ final class MergedView: MVCCView {
 
     // MARK: Ranges
 
-    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool)
         throws(StorageError) -> KeyRange?
     {
         try merge(range, at: ReadPoint(revision: revision ?? .max), isDescending: isDescending, withValues: withValues, body)
@@ -67,7 +70,7 @@ final class MergedView: MVCCView {
     @discardableResult
     func merge(
         _ range: KeyRange, at point: ReadPoint, isDescending: Bool = false, withValues: Bool,
-        _ body: (KeyValue) throws(StorageError) -> Bool
+        _ body: (BorrowedKeyValue) throws(StorageError) -> Bool
     ) throws(StorageError) -> KeyRange? {
         let unflushed = buffers.tombstones(after: stored.current, at: point)
         var changed = buffers.buffers.map { SortedChanges.Cursor($0, range, isDescending: isDescending) }
@@ -77,6 +80,15 @@ final class MergedView: MVCCView {
         }
         func firstChanged() -> KeyBytes? { changed.lazy.compactMap { $0.key }.min { order($0, $1) < 0 } }
         var buffered = firstChanged()
+        func goesOn(after key: UnsafeRawBufferPointer, _ wantsMore: Bool) -> Bool {
+            if wantsMore, !shouldYield { return true }
+            rest = range.rest(after: Array(key), isDescending: isDescending)
+            return false
+        }
+        /// The order of the first changed key and a row's key; positive if there is no changed key.
+        func orderOfChange(to row: UnsafeRawBufferPointer) -> Int {
+            buffered?.bytes.withUnsafeBytes { isDescending ? row.compareBytes(to: $0) : $0.compareBytes(to: row) } ?? 1
+        }
         /// Returns false if the scan must end.
         func visit(_ key: KeyBytes, _ row: CachedKey?) throws(StorageError) -> Bool {
             var (change, found): (SortedChanges.Element?, KeyValue?)
@@ -93,9 +105,8 @@ final class MergedView: MVCCView {
                     throw StorageError(error)
                 }
             }
-            guard try found.map(body) == false || isOverdue() else { return true }
-            rest = range.rest(after: key.bytes, isDescending: isDescending)
-            return false
+            let wantsMore = try found?.withBorrowed(body) ?? true
+            return key.bytes.withUnsafeBytes { goesOn(after: $0, wantsMore) }
         }
         // The rows of deleted ranges are not scanned.
         let parts = unflushed.remainder(of: range)
@@ -109,8 +120,14 @@ final class MergedView: MVCCView {
                 do { return try cursor.next() } catch { throw StorageError(error) }
             }
             while let row = try nextRow() {
-                while let key = buffered, order(key, row.key) < 0 { guard try visit(key, nil) else { return rest } }
-                guard try visit(row.key, row.known) else { return rest }
+                let state = row.state
+                while orderOfChange(to: state.key) < 0, let key = buffered { guard try visit(key, nil) else { return rest } }
+                // Most rows are the state themselves, and need no copy.
+                if state.version != 0, state.modified <= point.revision, unflushed.isEmpty, orderOfChange(to: state.key) > 0 {
+                    guard goesOn(after: state.key, try body(state)) else { return rest }
+                } else {
+                    guard try visit(KeyBytes(Array(state.key)), row.known) else { return rest }
+                }
             }
         }
         while let key = buffered, try visit(key, nil) {}
@@ -122,12 +139,12 @@ final class MergedView: MVCCView {
     func countSome(in range: KeyRange, at revision: Int64?) throws(StorageError) -> (count: Int64, rest: [KeyRange]) {
         if let revision, let count = buffers.pageCounts.count(of: range, at: revision) { return (count, []) }
         let point = ReadPoint(revision: revision ?? .max)
-        if point.revision >= buffers.latestRevision, let known = buffers.countIndex.count(range) { return known }
+        if let known = buffers.indexedCount(of: range, at: point.revision) { return known }
         if buffers.hasTombstone(in: range, after: stored.current, at: point) { return try countByMerging(range, at: point) }
         let next = try mapErrors { () throws(SQLiteError) in try rows.key(atOffset: RangeCountIndex.keysPerBucket, in: range) }
         let (bucket, rest) = next.map { (KeyRange(range.start, .before($0)), [KeyRange($0, range.end)]) } ?? (range, [])
         let keys = try next != nil ? RangeCountIndex.keysPerBucket : mapErrors { () throws(SQLiteError) in try rows.count(range) }
-        findings.add(.bucket(bucket, keys: keys), storedRevision: stored.current)
+        counts.add(BucketCounts.Bucket(range: bucket, keys: keys, storedRevision: stored.current))
         guard stored.current > point.revision else {
             return (keys + buffers.addedKeys(in: bucket, after: stored.current, at: point), rest)
         }
@@ -146,36 +163,5 @@ final class MergedView: MVCCView {
 
     func remember(count: Int64, of range: KeyRange, at revision: Int64) {
         buffers.pageCounts.record(count, of: range, at: revision)
-    }
-}
-
-/// The findings of reads in the file, for the apply thread's cache and count index. `StateMachine.learn` drops what is stale.
-package struct ReadFindings: Sendable {
-    enum Finding {
-        case key(KeyBytes, CachedKey)
-        case bucket(KeyRange, keys: Int64)
-    }
-
-    /// Each with the revision of the transaction in which it was made.
-    private(set) var all: [(finding: Finding, storedRevision: Int64)] = []
-    /// The approximate size in memory.
-    package private(set) var bytes = 0
-
-    /// A transaction may read one large value thousands of times.
-    private static let maxBytes = 2 << 20
-
-    package init() {}
-
-    package mutating func append(_ other: ReadFindings) {
-        for (finding, revision) in other.all { add(finding, storedRevision: revision) }
-    }
-
-    mutating func add(_ finding: Finding, storedRevision: Int64) {
-        guard bytes <= Self.maxBytes else { return }
-        all.append((finding, storedRevision))
-        switch finding {
-        case .key(let key, let row): bytes += 200 + key.bytes.count + (row.state?.value.count ?? 0)
-        case .bucket(let range, _): bytes += 200 + range.start.count + range.rangeEnd.count
-        }
     }
 }

@@ -18,20 +18,30 @@ package final class RevisionReader {
     private let now: () -> Int64
     private let isRetained: (Int64) -> Bool
     private var transaction: Transaction?
+    private let published: PublishedBuffers
+    /// The write buffers from before the start of `transaction`, or from within it. Consecutive reads share them too.
+    private var buffers: BufferSnapshot?
 
     private static let maxTransactionNanoseconds: Int64 = 5_000_000
 
     /// - Parameters:
+    ///   - published: The write buffers of the state machine that writes the file.
     ///   - now: A monotonic clock in nanoseconds.
     ///   - isRetained: Whether the writer has so far deleted no row that a compacted revision needs.
-    package init(_ reader: StateReader, now: @escaping () -> Int64, isRetained: @escaping (Int64) -> Bool) throws(StorageError) {
-        let rows = reader.mvcc
-        (self.reader, self.rows, self.now, self.isRetained) = (reader, rows, now, isRetained)
+    package init(
+        _ reader: StateReader, _ published: PublishedBuffers, now: @escaping () -> Int64, isRetained: @escaping (Int64) -> Bool
+    ) {
+        self.reader = reader
+        rows = reader.mvcc
+        self.published = published
+        self.now = now
+        self.isRetained = isRetained
     }
 
     /// Ends the open transaction. Call it before the thread waits for anything.
     package func endRead() throws(StorageError) {
         transaction = nil
+        buffers = nil
         try reader.endRead()
     }
 
@@ -60,16 +70,21 @@ package final class RevisionReader {
     // MARK: Keys
 
     /// Runs one step of a cursor in one transaction.
-    package func run(_ step: DetachedStep) throws(StorageError) -> (page: Result<ReadPage, MVCCError>, findings: ReadFindings) {
-        let (transaction, oldest) = (try begin(reaching: step.buffers.storedRevision), step.cursor.oldestRevision)
+    ///
+    /// - Precondition: The cursor has begun at a revision that the state machine has published.
+    package func step(_ cursor: ReadCursor) throws(StorageError) -> (page: Result<ReadPage, MVCCError>, counts: BucketCounts) {
+        let (revision, oldest) = (cursor.revisions?.current ?? 0, cursor.oldestRevision)
+        let buffers = buffers.flatMap { $0.latestRevision >= revision && !isTransactionOld ? $0 : nil } ?? published.snapshot()
+        // A snapshot may have replaced a state that had diverged, and had more revisions.
+        guard buffers.latestRevision >= revision else { return (.success(cursor.restart()), BucketCounts()) }
+        let transaction = try begin(reaching: buffers.storedRevision)
+        self.buffers = buffers
         // Asked after the transaction has begun, so that a deletion that it sees has been announced.
-        guard transaction.compacted <= oldest || isRetained(oldest) else {
-            return (.success(step.cursor.restart()), ReadFindings())
-        }
+        guard transaction.compacted <= oldest || isRetained(oldest) else { return (.success(cursor.restart()), BucketCounts()) }
         let stored = MVCCCounters(current: transaction.revision, compacted: transaction.compacted, change: transaction.change)
         let deadline = now() + Self.maxTransactionNanoseconds
-        let view = MergedView(step.buffers, rows, stored: stored) { [now] in now() >= deadline }
-        return (try step.cursor.step(view), view.findings)
+        let view = MergedView(buffers, rows, stored: stored, clock: now, deadline: deadline)
+        return (try cursor.step(view), view.counts)
     }
 
     // MARK: Leases

@@ -1,6 +1,7 @@
 import Algorithms
 import Codec
 import History
+import MVCC
 import Raft
 import V2Store
 
@@ -28,7 +29,7 @@ struct SegmentValues {
     private struct Stored {
         let version: Int64
         let change: Int64
-        /// Tells the values apart if several v2 nodes have one index.
+        /// Tells the values apart if several v2 nodes have one index; 0 for v3.
         let sum: UInt64
     }
 
@@ -52,10 +53,10 @@ struct SegmentValues {
         guard value.count >= Self.minReferencedBytes else {
             return (previous, value == entry.payload.value ? .entryValue : .row(value))
         }
-        let isUnchanged = value == before?.state.value
+        let isUnchanged = before.map { $0.state.value.compareBytes(to: value) == 0 } ?? false
         let holder = isUnchanged ? earlier ?? change : change
         if after.number > stored[space]?.last?.version ?? 0 {
-            stored[space, default: []].append(Stored(version: after.number, change: holder, sum: StateHash.sum(of: value)))
+            stored[space, default: []].append(Stored(version: after.number, change: holder, sum: Self.sum(of: value, in: space)))
         }
         return (isUnchanged ? .change(holder) : previous, holder == change ? place(value, of: key, in: entry) : .change(holder))
     }
@@ -63,14 +64,19 @@ struct SegmentValues {
     private func find(_ version: Version, in space: KeySpace) -> Int64? {
         let all = stored[space] ?? []
         guard let found = all.dropFirst(all.partitioningIndex { $0.version >= version.number }).first else { return nil }
-        return found.version == version.number && found.sum == StateHash.sum(of: version.state.value) ? found.change : nil
+        return found.version == version.number && found.sum == Self.sum(of: version.state.value, in: space) ? found.change : nil
     }
+
+    private static func sum(of value: [UInt8], in space: KeySpace) -> UInt64 { space == .v2 ? StateHash.sum(of: value) : 0 }
 
     private mutating func place(_ value: [UInt8], of key: [UInt8], in entry: LogEntry) -> Place {
         let options = entry.payload.options
         if value == entry.payload.value { return .entryValue }
         guard options.count / Self.maxReadAmplification <= value.count else { return .row(value) }
         if transaction?.index != entry.index.value { transaction = (entry.index.value, MVCCCodec.valueRanges(in: entry.payload)) }
-        return transaction?.valueRanges[key]?.first { options[$0] == value[...] }.map(Place.entryOptions) ?? .row(value)
+        let range = transaction?.valueRanges[key]?.first { range in
+            options[range].withUnsafeBytes { part in value.withUnsafeBytes { part.compareBytes(to: $0) == 0 } }
+        }
+        return range.map(Place.entryOptions) ?? .row(value)
     }
 }

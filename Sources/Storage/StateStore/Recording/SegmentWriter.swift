@@ -15,8 +15,8 @@ package final class SegmentWriter {
     /// The size of the file after the last commit.
     package private(set) var bytes = 0
     private let connection: Connection
-    private let insertEntry: Statement
-    private let insertChange: Statement
+    private let insertEntry: RowInserter
+    private let insertChange: RowInserter
     private let insertState: Statement
     private let updateHeader: Statement
     private var changeCount: Int64 = 0
@@ -71,12 +71,9 @@ package final class SegmentWriter {
         func prepare(_ sql: String) throws(StorageError) -> Statement {
             try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
         }
-        func insert(into table: String, columns: Int) -> String {
-            "INSERT INTO \(table) VALUES (\(Array(repeating: "?", count: columns).joined(separator: ", ")))"
-        }
-        insertEntry = try prepare(insert(into: "log", columns: 17))
-        insertChange = try prepare(insert(into: "changes", columns: 20))
-        insertState = try prepare(insert(into: "states", columns: 6))
+        insertEntry = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "log", columns: 17) }
+        insertChange = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "changes", columns: 20) }
+        insertState = try prepare("INSERT INTO states VALUES (?, ?, ?, ?, ?, ?)")
         updateHeader = try prepare(
             """
             INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?, ?, ?, ?)
@@ -151,6 +148,10 @@ package final class SegmentWriter {
             }
         }
         if !revisions.tombstones.isEmpty, buffer.largeDeletionKeys >= Self.largeFlushDeletions { try prepareForLargeDeletion() }
+        insertEntry.expect(recording.entries.count)
+        // Large deletions add further rows.
+        let nodes = recording.nodes.count { if case .node = $0 { true } else { false } }
+        insertChange.expect(nodes + (recording.entries.last?.changesEnd ?? 0))
         for entry in recording.entries {
             for offset in nodesStart..<entry.nodesEnd { try put(recording.nodes[offset], of: entry, in: buffer, stored) }
             for offset in changesStart..<entry.changesEnd {
@@ -164,6 +165,7 @@ package final class SegmentWriter {
             (nodesStart, changesStart) = (entry.nodesEnd, entry.changesEnd)
             times.add(entry.entry.payload)
         }
+        precondition(insertEntry.isDone && insertChange.isDone, "history: all rows must be written")
         return times
     }
 
@@ -233,56 +235,57 @@ package final class SegmentWriter {
             before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
         try spend(64 + key.count + (value?.bytes?.count ?? 0) + (previous?.bytes?.count ?? 0))
         try mapErrors { () throws(SQLiteError) in
-            let row = insertChange
-            try row.bind(1, changeCount)
-            try row.bind(2, Int64(clamping: entry.entry.index.value))
-            try row.bind(3, Int64(space.rawValue))
-            try row.bind(4, blob: key)
-            try row.bind(5, Int64(action.rawValue))
-            try row.bind(6, revision)
-            try bind(after?.state, of: space, from: 7)
-            try bind(before?.state, of: space, from: 11)
-            try row.bind(15, value?.change)
-            try row.bind(16, previous?.change)
-            try row.bind(17, value?.range.map { Int64($0.lowerBound + 1) })
-            try row.bind(18, value?.range.map { Int64($0.count) })
-            if let bytes = value?.bytes { try row.bind(19, blob: bytes) } else { try row.bindNull(19) }
-            if let bytes = previous?.bytes { try row.bind(20, blob: bytes) } else { try row.bindNull(20) }
-            try row.run()
+            let (row, first) = insertChange.next()
+            try row.bind(first + 1, changeCount)
+            try row.bind(first + 2, Int64(clamping: entry.entry.index.value))
+            try row.bind(first + 3, Int64(space.rawValue))
+            try row.bind(first + 4, blob: key)
+            try row.bind(first + 5, Int64(action.rawValue))
+            try row.bind(first + 6, revision)
+            try bind(after?.state, of: space, to: row, from: first + 7)
+            try bind(before?.state, of: space, to: row, from: first + 11)
+            try row.bind(first + 15, value?.change)
+            try row.bind(first + 16, previous?.change)
+            try row.bind(first + 17, value?.range.map { Int64($0.lowerBound + 1) })
+            try row.bind(first + 18, value?.range.map { Int64($0.count) })
+            if let bytes = value?.bytes { try row.bind(first + 19, blob: bytes) } else { try row.bindNull(first + 19) }
+            if let bytes = previous?.bytes { try row.bind(first + 20, blob: bytes) } else { try row.bindNull(first + 20) }
+            try insertChange.insert()
         }
     }
 
-    private func bind(_ state: KeyState?, of space: KeySpace, from first: Int32) throws(SQLiteError) {
+    private func bind(_ state: KeyState?, of space: KeySpace, to row: Statement, from first: Int32) throws(SQLiteError) {
         guard let state else {
-            for position in first..<first + 4 { try insertChange.bindNull(position) }
+            for position in first..<first + 4 { try row.bindNull(position) }
             return
         }
-        try insertChange.bind(first, state.created)
-        try insertChange.bind(first + 1, state.modified)
-        try insertChange.bind(first + 2, space == .v3 ? state.version : state.isDirectory ? 1 : 0)
-        try insertChange.bind(first + 3, state.lease != 0 ? state.lease : state.expiration)
+        try row.bind(first, state.created)
+        try row.bind(first + 1, state.modified)
+        try row.bind(first + 2, space == .v3 ? state.version : state.isDirectory ? 1 : 0)
+        try row.bind(first + 3, state.lease != 0 ? state.lease : state.expiration)
     }
 
     private func put(_ recorded: Recording.Entry) throws(SQLiteError) {
-        let (row, payload) = (insertEntry, recorded.entry.payload)
-        try row.bind(1, Int64(clamping: recorded.entry.index.value))
-        try row.bind(2, Int64(clamping: recorded.entry.term.value))
-        try row.bind(3, payload.time)
-        try row.bind(4, Int64(recorded.outcome.rawValue))
-        try row.bind(5, recorded.revision)
-        try row.bind(6, Int64(clamping: recorded.keysIndex))
-        try row.bind(7, changeCount)
-        try row.bind(8, Int64(payload.kind))
-        try row.bind(9, Int64(payload.version))
-        try row.bind(10, Int64(payload.operation))
-        try row.bind(11, Int64(bitPattern: payload.request))
-        try row.bind(12, Int64(bitPattern: payload.proposer.member.value))
-        try row.bind(13, Int64(bitPattern: payload.proposer.run))
-        try row.bind(14, text: payload.client)
-        try row.bind(15, blob: payload.path)
-        try row.bind(16, blob: payload.options)
-        try row.bind(17, blob: payload.value)
-        try row.run()
+        let (row, first) = insertEntry.next()
+        let payload = recorded.entry.payload
+        try row.bind(first + 1, Int64(clamping: recorded.entry.index.value))
+        try row.bind(first + 2, Int64(clamping: recorded.entry.term.value))
+        try row.bind(first + 3, payload.time)
+        try row.bind(first + 4, Int64(recorded.outcome.rawValue))
+        try row.bind(first + 5, recorded.revision)
+        try row.bind(first + 6, Int64(clamping: recorded.keysIndex))
+        try row.bind(first + 7, changeCount)
+        try row.bind(first + 8, Int64(payload.kind))
+        try row.bind(first + 9, Int64(payload.version))
+        try row.bind(first + 10, Int64(payload.operation))
+        try row.bind(first + 11, Int64(bitPattern: payload.request))
+        try row.bind(first + 12, Int64(bitPattern: payload.proposer.member.value))
+        try row.bind(first + 13, Int64(bitPattern: payload.proposer.run))
+        try row.bind(first + 14, text: payload.client)
+        try row.bind(first + 15, blob: payload.path)
+        try row.bind(first + 16, blob: payload.options)
+        try row.bind(first + 17, blob: payload.value)
+        try insertEntry.insert()
     }
 
     private func put(_ mark: StateMark) throws(SQLiteError) {

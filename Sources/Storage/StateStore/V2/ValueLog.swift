@@ -144,7 +144,9 @@ package struct ValueLog {
     private mutating func store(_ value: [UInt8], _ index: UInt64) throws(SQLiteError) -> Bool {
         hasAny = true
         try insert.bind(1, Int64(bitPattern: index))
-        try insert.run(with: 2, text: value)
+        try insert.bind(2, text: value)
+        try insert.run()
+        insert.releaseLargeBindings()
         return connection.changes > 0
     }
 

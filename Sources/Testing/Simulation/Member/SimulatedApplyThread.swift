@@ -13,7 +13,7 @@ final class SimulatedApplyThread: StateQueue {
     private let loop: SimulatedLoop
     private let logThread: SimulatedLogThread
     private let flushThread: SimulatedFlushThread
-    private let readPool: SimulatedReadPool
+    let readPool: SimulatedReadPool
     private var queue: [MemberStep] = []
     private var queuedEntries = 0
     private var digestRequests = 0
@@ -122,7 +122,7 @@ final class SimulatedApplyThread: StateQueue {
         submit { [self] (member) throws(StorageError) in
             try member.stateReader.endRead()
             flushThread.discardBuffer()
-            readPool.discardFindings()
+            readPool.discardCounts()
             try member.swapState()
             try member.log.finishInstall()
             let machine = member.stateMachine
@@ -147,33 +147,6 @@ final class SimulatedApplyThread: StateQueue {
         return SimulatedLoop.Handle()
     }
 
-    func read(_ cursor: ReadCursor, number: UInt64) -> (any Cancellable)? {
-        submit { [self] (member) throws(StorageError) in
-            let machine = member.stateMachine
-            if !cursor.hasBegun {
-                cursor.pin = ReadCheck(expected: world.checks.revisions.result(of: cursor.operation, at: machine.revisions))
-            }
-            cursor.pageLimit = RangeLimit(keys: 1 + loop.random.below(6))
-            var check = cursor.pin as? ReadCheck
-            func post(_ page: Result<ReadPage, MVCCError>, _ revision: Int64) {
-                if let wrong = check?.findWrongResult(after: page) {
-                    world.checks.report("reads at a revision", "\(loop.id) read \(wrong) for \(cursor.operation) at \(revision)")
-                }
-                cursor.pin = check
-                if !cursor.hasBegun { world.count("reads overtaken by a compaction") }
-                loop.post(.v3Read(number: number, MVCCResult(page, revision: revision)))
-            }
-            if let page = try machine.readFromMemory(cursor) { return post(page, machine.revisions.current) }
-            let step = machine.detachStep(of: cursor)
-            readPool.run { [readPool] (file) throws(StorageError) in
-                let (page, findings) = try file.run(step)
-                readPool.deliver(findings)
-                post(page, step.revision)
-            }
-        }
-        return nil
-    }
-
     func readLeaseKeys(_ query: LeaseKeyQuery) {
         submitRead { (machine) throws(StorageError) in .leaseKeys(query, try machine.keys(for: query)) }
     }
@@ -196,7 +169,6 @@ final class SimulatedApplyThread: StateQueue {
         return SimulatedLoop.Handle()
     }
 
-    func withdrawRead(_ number: UInt64) {}
     func unwatch(_ path: TreePath) { submit { $0.stateMachine.watched.remove(path) } }
 
     func readHistory(_ query: HistoryQuery) {
@@ -242,20 +214,4 @@ final class SimulatedApplyThread: StateQueue {
     func releaseRevision(_ revision: Int64) {}
     /// The flush thread vacuums at random.
     func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) { loop.execute { completion(nil) } }
-}
-
-/// Compares the pages of a read with the model. It travels as the cursor's pin; without a real one, compactions overtake reads.
-private struct ReadCheck {
-    /// Nil if the model was at another revision.
-    let expected: Result<OperationResult, MVCCError>?
-    var assembler = ResultAssembler()
-
-    mutating func findWrongResult(after page: Result<ReadPage, MVCCError>) -> Result<OperationResult, MVCCError>? {
-        let result: Result<OperationResult, MVCCError>? =
-            switch page {
-            case .success(let page): assembler.add(page).map { .success($0) }
-            case .failure(let error): .failure(error)
-            }
-        return expected == nil || result == expected ? nil : result
-    }
 }

@@ -14,6 +14,7 @@ import StorageFiles
 /// files are closed as soon as the process ends.
 final class SimulatedMember {
     let replica: Replica
+    let reads: SimulatedReads
     let loop: SimulatedLoop
     let logThread: SimulatedLogThread
     let applyThread: SimulatedApplyThread
@@ -77,6 +78,7 @@ final class SimulatedMember {
             onRemoved: { loop.world.schedule(after: 0, .heal(.membership, loop.id)) })
         replica = Replica(
             loop.world.settings.configuration(of: loop.id), try stores.stored(isDiverged: loop.host.isDiverged), host: host)
+        reads = SimulatedReads(replica, loop, applyThread.readPool)
     }
 
     func start() {
@@ -89,6 +91,7 @@ final class SimulatedMember {
     /// Fails the requests and ends the watches of a process that has ended. Nothing that it sends or queues has any effect.
     func stop() {
         _ = replica.stop()
+        reads.pending.handleNewView()
         loop.stop()
         applyThread.stop()
     }
@@ -113,6 +116,7 @@ final class SimulatedMember {
 
     /// Ends a step, and reports the machine's state to the checkers.
     func endStep() {
+        reads.pending.handleNewView()
         loop.endTick()
         var machine = machine
         observe(&machine)

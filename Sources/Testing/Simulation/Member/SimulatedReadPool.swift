@@ -18,20 +18,22 @@ final class SimulatedReadPool {
                 return now
             }
             // The connection is shared with the apply thread, which has no transaction open between its steps.
-            let file = try RevisionReader(member.stateReader, now: readClock, isRetained: { _ in false })
+            let file = RevisionReader(
+                member.stateReader, member.stateMachine.publishedBuffers, now: readClock, isRetained: { _ in false })
             try job(file)
             try file.endRead()
             loop.world.count("detached reads")
         }
     }
 
-    /// Passes what a read has found to the state machine, possibly after the keys have changed again.
-    func deliver(_ findings: ReadFindings) {
+    /// Passes what a read has counted to the state machine, possibly after the keys have changed again.
+    func deliver(_ counts: BucketCounts) {
+        if counts.isEmpty { return }
         let installs = installs
-        loop.run(after: drawDelay()) { [self] in if self.installs == installs { $0.stateMachine.learn(findings) } }
+        loop.run(after: drawDelay()) { [self] in if self.installs == installs { $0.stateMachine.learn(counts) } }
     }
 
-    func discardFindings() { installs += 1 }
+    func discardCounts() { installs += 1 }
 
     private func drawDelay() -> UInt64 {
         loop.random.happens(15) && !loop.world.isQuiet ? loop.random.below(UInt64(700_000)) : loop.random.below(UInt64(200))

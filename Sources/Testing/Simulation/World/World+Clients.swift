@@ -47,8 +47,8 @@ extension World {
     ) -> RequestToken {
         guard World.isMVCCKey(key) else { return sendV2(action, key, to: member.replica, completion) }
         guard let command = mvccCommand(action, key) else {
-            return member.replica.reads.read(ReadCursor(.range(RangeRequest(KeyRange(Array(key.utf8))))), isSerializable: false) {
-                result in
+            let cursor = ReadCursor(.range(RangeRequest(KeyRange(Array(key.utf8)))))
+            return member.reads.pending.read(cursor, isSerializable: false) { result in
                 guard case .done(let page, _) = result, case .range(let found, _) = page.pieces.first else {
                     return completion(.success(.unknown))
                 }
@@ -111,7 +111,7 @@ extension World {
         guard isPending(number, operation), let pending = workload.clients[number].pending else { return }
         finish(number, .unknown)
         guard let member = running(pending.process), let token = pending.token else { return }
-        submit(to: member) { $0.replica.withdraw(token) }
+        submit(to: member) { $0.reads.withdraw(token) }
     }
 
     /// Closes the connections of the member's clients. Their requests may still have taken effect.

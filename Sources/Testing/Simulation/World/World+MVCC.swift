@@ -50,7 +50,7 @@ extension World {
         }
     }
 
-    /// Starts a read that no client waits for. `SimulatedApplyThread` compares its result with the model.
+    /// Starts a read that no client waits for. `SimulatedReads` compares its result with the model.
     func readRandomRange(on member: SimulatedMember) {
         var request = RangeRequest(KeyRange(drawKey(), random.pick([.single, .open, .before(drawKey())])))
         (request.limit, request.isCountOnly) = (Int64(random.below(4)), random.happens(20))
@@ -66,7 +66,7 @@ extension World {
     }
 
     private func readPages(of cursor: ReadCursor, on member: SimulatedMember) {
-        _ = member.replica.reads.read(cursor, isSerializable: true) { [unowned self, weak member] result in
+        _ = member.reads.pending.read(cursor, isSerializable: true) { [unowned self, weak member] result in
             guard case .done(let page, _) = result, !page.isLast else { return }
             count("resumed reads")
             member?.loop.run(after: 0) { self.readPages(of: cursor, on: $0) }

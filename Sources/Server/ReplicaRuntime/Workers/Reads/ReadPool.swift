@@ -12,9 +12,9 @@ import StorageFiles
 /// read gets a thread of its own, so that the disk has many requests in flight. One thread is resident, so that reads
 /// never depend on a free descriptor or thread. The others start on demand, and end with their connections when idle.
 final class ReadPool: Sendable {
-    /// A read, and its result for the event loop.
+    /// A read, and its result if it has one.
     struct Job: Sendable {
-        let run: @Sendable (RevisionReader) throws(StorageError) -> LoopMessage?
+        let run: @Sendable (RevisionReader) throws(StorageError) -> ReadResults.Element?
     }
 
     /// The settings and state that all pools of a member share.
@@ -28,6 +28,9 @@ final class ReadPool: Sendable {
 
     private struct State {
         var jobs = Deque<Job>()
+        /// The jobs of clients that take turns.
+        var turns = ClientQueue<Job>()
+        var count: Int { jobs.count + turns.count }
         /// The wake-up signals of the idle threads. The last one has the warmest cache, and is woken first.
         var idle: [Inbox<Void>] = []
         var threads = 0
@@ -37,8 +40,25 @@ final class ReadPool: Sendable {
         var starting = 0
         /// How many more jobs must be fast before the pool stops waking a thread for each.
         var fastJobsNeeded = ReadPool.fastJobsAfterSlow
-        /// The files that the member has open; nil while the pool is suspended.
-        var files: FilePresence?
+        /// When a thread last took a job, in monotonic nanoseconds.
+        var lastJobStart: Int64 = 0
+        /// Nil while the pool is suspended.
+        var source: Source?
+
+        /// The threads that are neither idle nor on their way.
+        var running: Int { threads - idle.count - waking - starting }
+
+        mutating func takeJob(at now: Int64) -> Job? {
+            guard source != nil, let job = jobs.popFirst() ?? turns.popFirst() else { return nil }
+            lastJobStart = now
+            return job
+        }
+    }
+
+    private struct Source {
+        /// The files that the member has open.
+        let files: FilePresence
+        let buffers: PublishedBuffers
     }
 
     private let name: String
@@ -52,10 +72,9 @@ final class ReadPool: Sendable {
     /// Longer than a read from the kernel's cache, and shorter than one from a disk.
     private static let slowNanoseconds: Int64 = 80_000
     private static let fastJobsAfterSlow = 4
-    private static let jobsPerThread = 64
-    /// Results up to this size are bounded by the number of pending requests.
-    private static let smallResultBytes = 1024
-    private static let listPageBytes = 128 << 10
+    private static let jobsPerThread = 32
+    /// A thread that has been on one job for this long is probably waiting for the disk.
+    private static let blockedNanoseconds: Int64 = 1_000_000
     private static let idleMilliseconds = 5000
 
     /// The pool is suspended at first.
@@ -66,7 +85,7 @@ final class ReadPool: Sendable {
     }
 
     /// The jobs that wait for a thread.
-    var count: Int { state.withLockedValue { $0.jobs.count } }
+    var count: Int { state.withLockedValue { $0.count } }
     /// The number of jobs that may be submitted although no one waits for them.
     var roomForHints: Int { max(0, 512 - count) }
 
@@ -76,10 +95,21 @@ final class ReadPool: Sendable {
         wakeThreads()
     }
 
+    /// Queues a job behind those of the same client.
+    ///
+    /// - Returns: A ticket for `withdraw`.
+    func submit(_ job: Job, from client: [UInt8]) -> UInt64 {
+        defer { wakeThreads() }
+        return state.withLockedValue { $0.turns.append(job, from: client) }
+    }
+
+    /// Frees a job that has not started, because the memory budget no longer counts the request of a client that has left.
+    func withdraw(_ ticket: UInt64) { _ = state.withLockedValue { $0.turns.remove(ticket) } }
+
     /// Blocks until all connections are closed. Queued jobs wait for `resume`.
     func suspend() {
         let idle = state.withLockedValue { state in
-            defer { (state.idle, state.files) = ([], nil) }
+            defer { (state.idle, state.source) = ([], nil) }
             state.waking += state.idle.count
             return state.idle
         }
@@ -88,30 +118,36 @@ final class ReadPool: Sendable {
     }
 
     /// Continues with the file that is now at the path.
-    func resume() throws(StorageError) {
-        let files = FilePresence(database: environment.path)
+    func resume(_ buffers: PublishedBuffers) throws(StorageError) {
+        let source = Source(files: FilePresence(database: environment.path), buffers: buffers)
         // This thread does not use it again.
-        nonisolated(unsafe) let file = try open()
-        state.withLockedValue { ($0.files, $0.threads, $0.starting) = (files, 1, 1) }
+        nonisolated(unsafe) let file = try open(source)
+        state.withLockedValue { ($0.source, $0.threads, $0.starting) = (source, 1, 1) }
         WorkerThread(name: name) { [self] in run(file, isResident: true) }.detach()
         wakeThreads()
     }
 
-    /// Wakes or starts the threads that the queued jobs need. Running threads do not count, because they may be waiting for the disk.
-    private func wakeThreads() {
-        let (signals, started, files) = state.withLockedValue { state -> ([Inbox<Void>], Int, FilePresence?) in
+    /// Wakes or starts the threads that the queued jobs need. Running threads count only while single keys are read
+    /// quickly. Each further thread has a page cache of its own to fill.
+    ///
+    /// Call it now and then, for a job that was left to a thread whose read has not returned.
+    func wakeThreads() {
+        let now = WallClock.monotonic
+        let (signals, started, source) = state.withLockedValue { state -> ([Inbox<Void>], Int, Source?) in
             let share = state.fastJobsNeeded > 0 ? 1 : Self.jobsPerThread
-            let wanted = state.files == nil ? 0 : max(0, (state.jobs.count + share - 1) / share - state.waking)
+            let isQuick = !hasLowPriority && state.fastJobsNeeded == 0 && now - state.lastJobStart < Self.blockedNanoseconds
+            let available = state.waking + (isQuick ? state.running : 0)
+            let wanted = state.source == nil ? 0 : max(0, (state.count + share - 1) / share - available)
             let signals = (0..<min(wanted, state.idle.count)).compactMap { _ in state.idle.popLast() }
             let started = min(max(0, wanted - signals.count - state.starting), maxThreads - state.threads)
             state.threads += started
             state.starting += started
             state.waking += signals.count
-            return (signals, started, state.files)
+            return (signals, started, state.source)
         }
         for signal in signals { signal.wake() }
-        guard let files else { return }
-        for _ in 0..<started where !environment.startThread(name, { [self] in openAndRun(files) }) { handleFailedStart() }
+        guard let source else { return }
+        for _ in 0..<started where !environment.startThread(name, { [self] in openAndRun(source) }) { handleFailedStart() }
     }
 
     /// Leaves the queued jobs to the other threads. No thread becomes idle while jobs are queued.
@@ -125,16 +161,16 @@ final class ReadPool: Sendable {
 
     // MARK: One thread
 
-    private func open() throws(StorageError) -> RevisionReader {
-        try RevisionReader(
-            StateReader(path: environment.path, as: .pooledReader), now: { WallClock.monotonic },
+    private func open(_ source: Source) throws(StorageError) -> RevisionReader {
+        RevisionReader(
+            try StateReader(path: environment.path, as: .pooledReader), source.buffers, now: { WallClock.monotonic },
             isRetained: environment.pins.isAvailable)
     }
 
     /// Gives up without a free file descriptor, or if the path no longer leads to the member's files.
-    private func openAndRun(_ files: FilePresence) {
-        let file = files.isIntact ? try? open() : nil
-        if let file, files.isIntact { return run(file, isResident: false) }
+    private func openAndRun(_ source: Source) {
+        let file = source.files.isIntact ? try? open(source) : nil
+        if let file, source.files.isIntact { return run(file, isResident: false) }
         file?.close()
         handleFailedStart()
     }
@@ -154,40 +190,41 @@ final class ReadPool: Sendable {
             return state.threads
         }
         threadEnded.notifyAll()
+        // A job may have been left to this thread while it closed its connection.
+        wakeThreads()
         if others == 1 { Allocator.returnFreePages() }
     }
 
     private func runJobs(_ file: RevisionReader) throws(StorageError) {
-        var (messages, bytes) = ([LoopMessage](), 0)
-        func post() throws(StorageError) {
-            try file.endRead()
-            if bytes > Self.listPageBytes { Allocator.keepSparePages() }
-            if bytes > messages.count * Self.smallResultBytes {
-                environment.mailbox.postWithBackpressure(messages, bytes: bytes)
-            } else {
-                environment.mailbox.post(messages)
+        var (results, usage, start) = (ReadResults(), ThreadUsage(), WallClock.monotonic)
+        while let job = state.withLockedValue({ $0.takeJob(at: start) }) {
+            if let result = try job.run(file) { results.append(result) }
+            let nanoseconds = WallClock.monotonic - start
+            let isSlow = nanoseconds > Self.slowNanoseconds
+            let needsThreads = isSlow && (hasLowPriority || hasWaitedForDisk(since: &usage, nanoseconds))
+            state.withLockedValue { $0.fastJobsNeeded = needsThreads ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1) }
+            if needsThreads { wakeThreads() }
+            if needsThreads || results.bytes > ApplyWorker.largeResultBytes || results.count == Self.jobsPerThread {
+                try file.endRead()
+                results.post(to: environment.mailbox)
             }
-            (messages, bytes) = ([], 0)
+            start = WallClock.monotonic
         }
-        while let job = state.withLockedValue({ $0.files == nil ? nil : $0.jobs.popFirst() }) {
-            let start = WallClock.monotonic
-            if let message = try job.run(file) {
-                bytes += message.resultBytes
-                messages.append(message)
-            }
-            let isSlow = WallClock.monotonic - start > Self.slowNanoseconds
-            state.withLockedValue { $0.fastJobsNeeded = isSlow ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1) }
-            if isSlow { wakeThreads() }
-            if isSlow || bytes > ApplyWorker.largeResultBytes || messages.count == Self.jobsPerThread { try post() }
-        }
-        try post()
+        try file.endRead()
+        results.post(to: environment.mailbox)
+    }
+
+    /// More threads do not help a job that was slow because it waited for a core or a lock.
+    private func hasWaitedForDisk(since usage: inout ThreadUsage, _ nanoseconds: Int64) -> Bool {
+        let before = exchange(&usage, with: ThreadUsage())
+        return usage.blocksRead > before.blocksRead || usage.sleeps > before.sleeps && nanoseconds >= Self.blockedNanoseconds
     }
 
     /// Returns false if the thread must end.
     private func waitForJobs(_ signal: Inbox<Void>, milliseconds: Int?) -> Bool {
         let answer = state.withLockedValue { state -> Bool? in
-            guard state.files != nil else { return false }
-            guard state.jobs.isEmpty else { return true }
+            guard state.source != nil else { return false }
+            guard state.count == 0 else { return true }
             state.idle.append(signal)
             return nil
         }

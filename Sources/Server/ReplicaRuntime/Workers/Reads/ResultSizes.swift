@@ -3,10 +3,9 @@ import MVCC
 import ReplicaCore
 
 extension LoopMessage {
-    /// The approximate memory of the keys and values that a v3 read returns.
+    /// The approximate memory of the keys and values that a query returns.
     var resultBytes: Int {
         switch self {
-        case .v3Read(_, .done(let page, _)): page.bytes + min(page.cursorBytes, RangeLimit.page.bytes)
         // Thousands of streams may catch up at once, each with its own copy of the same large events.
         case .changes(_, let events, _, _): events.reduce(0) { $0 + $1.state.bytes + ($1.previous?.bytes ?? 0) }
         case .watch(_, _, let lookup, _): lookup.bytes
@@ -27,7 +26,7 @@ extension OperationResult {
     fileprivate var bytes: Int {
         func sum(_ states: [KeyValue]) -> Int { states.reduce(0) { $0 + $1.bytes } }
         return switch self {
-        case .range(let result): sum(result.keyValues)
+        case .range(let result): result.keyValues.bytes
         case .put(let previous): sum(previous.map { [$0] } ?? [])
         case .deleted(_, let previous): sum(previous)
         case .txn(_, let results): results.reduce(0) { $0 + $1.bytes }

@@ -1,0 +1,65 @@
+import MVCC
+import ReplicaCore
+
+/// Connects the `V3Reads` of one connection loop to its view and to the read pools. Confined to that loop.
+final class ProxiedReads: V3ReadHost {
+    private(set) lazy var pending = V3Reads(host: self, timers: timers)
+    private unowned let proxy: ReplicaProxy
+    private let timers: LoopTimers
+    private let pools: ReadPools?
+    private let replies: LoopQueue<ReplyBatch>
+    /// The single keys of this tick, which share one wake-up of a thread.
+    private var points: [ReadPool.Job] = []
+    /// The tickets of the steps in the pool of scans, by their number.
+    private var tickets: [UInt64: UInt64] = [:]
+
+    /// Lets the pool start during a long tick.
+    private static let maxBatchedPoints = 64
+    /// Further single keys wait with the scans, where clients take turns and a read can be withdrawn.
+    private static let maxQueuedPoints = 1024
+
+    init(_ proxy: ReplicaProxy) {
+        self.proxy = proxy
+        timers = LoopTimers(proxy.link.loop)
+        pools = proxy.link.threads?.applyWorker.readPools
+        replies = proxy.link.replies
+    }
+
+    var readView: ReadView { proxy.view.reads }
+
+    func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
+        proxy.waitForReadIndex(completion: completion)
+    }
+
+    func withdraw(_ token: RequestToken) { proxy.withdraw(token) }
+
+    func startStep(of cursor: ReadCursor, number: UInt64, isFirst: Bool) {
+        guard let pools else { preconditionFailure("a connection loop is linked before the replica has started") }
+        let isScan = !ReadPools.isPointRead(cursor.operation) || pools.points.count + points.count >= Self.maxQueuedPoints
+        // A single key is not worth a pin: if a compaction overtakes it, it starts again and loses nothing.
+        if isFirst, isScan { cursor.pin = RevisionPins.Pin(cursor.oldestRevision, in: pools.pins) }
+        let job = pools.makeStep(of: cursor, number: number, isScan: isScan, replies: replies)
+        guard !isScan else {
+            tickets[number] = pools.scans.submit(job, from: cursor.client)
+            return
+        }
+        if points.isEmpty { timers.execute(submitPoints) }
+        points.append(job)
+        if points.count == Self.maxBatchedPoints { submitPoints() }
+    }
+
+    private func submitPoints() {
+        pools?.points.submit(points)
+        points.removeAll(keepingCapacity: true)
+    }
+
+    /// Called once a second.
+    func tick() { pools?.points.wakeThreads() }
+
+    func withdrawStep(_ number: UInt64) { if let ticket = tickets.removeValue(forKey: number) { pools?.scans.withdraw(ticket) } }
+
+    func complete(_ number: UInt64, _ result: MVCCResult<ReadPage>) {
+        if !tickets.isEmpty { tickets[number] = nil }
+        pending.complete(number, result)
+    }
+}

@@ -1,0 +1,126 @@
+import Auth
+import DequeModule
+import MVCC
+import ReplicaCore
+import StateStore
+import StorageFiles
+import Synchronization
+
+/// The apply thread's part of reading past events and the keys of large leases. It answers what is in the write buffers, and
+/// detaches the rest for the pool of scans.
+///
+/// A query is detached only when the pool is about to run it, because it then holds the events of its unflushed end.
+///
+/// `@unchecked Sendable`: confined to the apply thread. Jobs use only the constants, which are Sendable themselves.
+final class HistoryReads: @unchecked Sendable {
+    enum Request: Sendable {
+        /// Reads the history for a group of unsynced watchers.
+        case history(HistoryQuery)
+        /// Lists the keys of a large lease. All entries that were applied before the request are flushed.
+        case leaseKeys(Int64)
+    }
+
+    private let pools: ReadPools
+    private let wakeApplyThread: @Sendable () -> Void
+    /// The scans that are detached and have not ended.
+    private let runningScans = Atomic<Int>(0)
+    private var waitingScans = Deque<Request>()
+    /// The jobs for `submitJobs`.
+    private var newScans: [ReadPool.Job] = []
+
+    private static let maxRunningScans = 8
+    /// The limits for one history query, after which other work runs.
+    private static let maxHistoryEvents = 4096
+    private static let maxHistoryBytes = 1 << 20
+    private static let shortHistoryRevisions: Int64 = 64
+    /// A larger revision is read in pieces.
+    private static let historyPieceLimit = RangeLimit(keys: ApplyWorker.largeDeletionLimit.keys, bytes: 8 << 20)
+
+    init(_ pools: ReadPools, wakeApplyThread: @escaping @Sendable () -> Void) {
+        self.pools = pools
+        self.wakeApplyThread = wakeApplyThread
+    }
+
+    /// Returns the result if there is one already.
+    func handle(_ request: Request, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
+        if case .history(let query) = request {
+            guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else { return try readHistory(query, machine) }
+            if query.wantsPrevious { machine.wantsPrevious = true }
+        }
+        waitingScans.append(request)
+        return nil
+    }
+
+    /// Detaches the scans for which there is room now.
+    func startScans(_ machine: StateMachine) throws(StorageError) {
+        while runningScans.load(ordering: .sequentiallyConsistent) < Self.maxRunningScans, !waitingScans.isEmpty {
+            try start(waitingScans.removeFirst(), machine)
+        }
+    }
+
+    /// Hands the new jobs to the pool. The results of all applied entries must have been posted, so that the event loop never
+    /// gets a result that is ahead of it.
+    func submitJobs() {
+        for job in newScans { _ = pools.scans.submit(job, from: []) }
+        newScans = []
+    }
+
+    private func start(_ request: Request, _ machine: StateMachine) throws(StorageError) {
+        switch request {
+        case .history(let query):
+            let history = machine.detachCatchUp(
+                from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
+                maxChanges: Self.maxHistoryEvents,
+                maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted)
+            let buffered = try bufferedRest(of: query, machine)
+            startScan { (file) throws(StorageError) in
+                let found = try history.run(on: file)
+                if let buffered, found.rest == nil, found.next == buffered.from {
+                    return .changes(query, found.events + buffered.events, next: buffered.next, rest: nil)
+                }
+                return .changes(query, found.events, next: found.next, rest: found.rest)
+            }
+        case .leaseKeys(let lease):
+            startScan { (file) throws(StorageError) in
+                .leaseKeys(LeaseKeyQuery(lease: lease, .all), try file.flushedKeys(ofLease: lease))
+            }
+        }
+    }
+
+    private func startScan(_ body: @escaping @Sendable (RevisionReader) throws(StorageError) -> LoopMessage) {
+        runningScans.add(1, ordering: .sequentiallyConsistent)
+        let job = ReadPool.Job { [self] (file) throws(StorageError) in
+            defer {
+                // Others may be waiting for this place.
+                if runningScans.subtract(1, ordering: .sequentiallyConsistent).oldValue == Self.maxRunningScans {
+                    wakeApplyThread()
+                }
+            }
+            Failpoint.hit("tree.read.scan")
+            return .message(try body(file))
+        }
+        newScans.append(job)
+    }
+
+    /// The unflushed end of a short history, which etcd would send in one response with its start.
+    private func bufferedRest(of query: HistoryQuery, _ machine: StateMachine) throws(StorageError) -> (
+        from: Int64, events: [MVCCEvent], next: Int64
+    )? {
+        let (stored, current) = (machine.storedRevision, machine.revisions.current)
+        guard query.cursor == nil, stored < current, current - query.from < Self.shortHistoryRevisions else { return nil }
+        var rest = query
+        rest.from = stored + 1
+        guard case .changes(_, let events, let next, nil) = try readHistory(rest, machine) else { return nil }
+        return (rest.from, events, next)
+    }
+
+    /// The rest of the history is in the write buffers, and its result is ordered with the applied entries.
+    private func readHistory(_ query: HistoryQuery, _ machine: StateMachine) throws(StorageError) -> LoopMessage {
+        let found = try machine.catchUp(
+            from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
+            maxChanges: Self.maxHistoryEvents,
+            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted,
+            isRetained: pools.pins.isAvailable)
+        return .changes(query, found.events, next: found.next, rest: found.rest)
+    }
+}

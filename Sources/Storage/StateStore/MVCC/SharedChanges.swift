@@ -1,0 +1,22 @@
+import Synchronization
+
+/// The changes of one write buffer, as any thread may read them. The apply thread adds them, and the first thread that needs them
+/// sorts them, so that writes which no read follows cost no sorting.
+final class SharedChanges: Sendable {
+    /// Has its own lock, so that adding never waits for a sort.
+    private let unsorted = Mutex<[SortedChanges.Element]>([])
+    private let sorted = Mutex(SortedChanges())
+
+    /// - Precondition: The numbers ascend, and are above all earlier ones.
+    func append(_ changes: some Sequence<SortedChanges.Element>) { unsorted.withLock { $0 += changes } }
+
+    /// All changes so far.
+    func sort() -> SortedChanges {
+        sorted.withLock { sorted in
+            var added: [SortedChanges.Element] = []
+            unsorted.withLock { swap(&$0, &added) }
+            for element in added { sorted.insert(element) }
+            return sorted
+        }
+    }
+}
