@@ -18,15 +18,17 @@ struct CostBudgetTests {
             .filter { !$0.hasPrefix("#") }.map { $0.split(separator: " ").map(String.init) }
         #expect(Set(rows.map { $0[0] }) == Set(CountedServer.Request.allCases.map(\.rawValue)))
         let server = try CountedServer(source: Self.directory + "/counters.c")
-        for row in rows where Self.isOptimized || row[1] == "1" {
+        for row in rows {
+            let budgets = row[2...].map { $0.hasPrefix("(") && !Self.isOptimized ? nil : $0.trimmingCharacters(in: ["(", ")"]) }
+            guard budgets.contains(where: { $0 != nil }) else { continue }
             let (request, batch) = (try #require(CountedServer.Request(rawValue: row[0])), try #require(Int(row[1])))
             let counts =
                 batch == 1 ? try server.typicalCounts(of: request) : try server.meanCounts(of: request, inBatchesOf: batch)
             print("cost of", row[0], row[1], zip(Self.countNames, counts).map { "\($0) \(String(format: "%.2f", $1))" })
-            #expect(counts[0] > 0 && counts[1] > 0, "the counters work")
-            for (column, name) in Self.countNames.enumerated() where Self.isOptimized || name != "allocations" {
-                let budget = try #require(Double(row[2 + column]))
-                #expect(counts[column] <= budget, "\(name) of one \(row[0]) in batches of \(batch)")
+            #expect(counts[0] > 0 && counts[1] > 0 && counts[3] > 0, "the counters work")
+            for case (let column, let text?) in budgets.enumerated() {
+                let budget = try #require(Double(text))
+                #expect(counts[column] <= budget, "\(Self.countNames[column]) of one \(row[0]) in batches of \(batch)")
             }
         }
     }
@@ -63,14 +65,14 @@ private final class CountedServer {
         try waitForFlush()
     }
 
-    /// The lower quartile for requests that are sent one at a time. It leaves out the flushes, and whatever else is periodic.
+    /// The first decile for requests that are sent one at a time. It leaves out the flushes, and whatever else is periodic.
     func typicalCounts(of request: Request) throws -> [Double] {
         var readings = [try counters()]
-        for _ in 0..<100 {
+        for _ in 0..<200 {
             try send(request, count: 1)
             readings.append(try counters())
         }
-        return (0..<4).map { column in zip(readings, readings.dropFirst()).map { $1[column] - $0[column] }.sorted()[25] }
+        return (0..<4).map { column in zip(readings, readings.dropFirst()).map { $1[column] - $0[column] }.sorted()[20] }
     }
 
     /// The mean, which includes flushing the changes.

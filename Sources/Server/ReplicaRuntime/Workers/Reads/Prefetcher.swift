@@ -27,7 +27,7 @@ final class Prefetcher: Sendable {
             var payload = entries[index].payload
             payload.value = []
             guard payload.size <= Self.maxEntryBytes else { continue }
-            jobs.append(makeJob { [payload] (file) throws(StorageError) in try file.prefetch(for: payload) })
+            jobs.append(makeJob(load: { [payload] (file) throws(StorageError) in try file.prefetch(for: payload) }))
         }
         if !jobs.isEmpty { pool.submit(Array(jobs.prefix(pool.roomForHints))) }
     }
@@ -35,11 +35,7 @@ final class Prefetcher: Sendable {
     /// Loads a v2 node, and then calls `proceed` on any thread.
     func prefetch(_ path: TreePath, then proceed: @escaping @Sendable () -> Void) {
         guard takeTurn(), pool.roomForHints > 0 else { return proceed() }
-        let job = makeJob { (file) throws(StorageError) in
-            try file.prefetch(path)
-            proceed()
-        }
-        pool.submit([job])
+        pool.submit([makeJob(load: { (file) throws(StorageError) in try file.prefetch(path) }, then: proceed)])
     }
 
     /// Counts a load, and returns whether it is to be made.
@@ -48,10 +44,14 @@ final class Prefetcher: Sendable {
         return count < Self.window || count % Self.window == 0
     }
 
-    private func makeJob(_ load: @escaping @Sendable (RevisionReader) throws(StorageError) -> Void) -> ReadPool.Job {
-        ReadPool.Job { [self] (file) throws(StorageError) in
+    private func makeJob(
+        load: @escaping @Sendable (RevisionReader) throws(StorageError) -> Void, then proceed: @escaping @Sendable () -> Void = {}
+    ) -> ReadPool.Job {
+        ReadPool.Job { [self] file in
             let before = ThreadUsage().blocksRead
-            try load(file)
+            // The thread that needs a page gets the same error, and knows what it means. Ending the transaction repeats it.
+            do { try load(file) } catch { try? file.endRead() }
+            proceed()
             if ThreadUsage().blocksRead > before { sinceMiss.store(0, ordering: .relaxed) }
             return nil
         }
