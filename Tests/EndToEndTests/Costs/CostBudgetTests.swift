@@ -23,7 +23,9 @@ struct CostBudgetTests {
             guard budgets.contains(where: { $0 != nil }) else { continue }
             let (request, batch) = (try #require(CountedServer.Request(rawValue: row[0])), try #require(Int(row[1])))
             let counts =
-                batch == 1 ? try server.typicalCounts(of: request) : try server.meanCounts(of: request, inBatchesOf: batch)
+                batch == 1 || request == .get
+                ? try server.typicalCounts(of: request, inBatchesOf: batch)
+                : try server.meanCounts(of: request, inBatchesOf: batch)
             print("cost of", row[0], row[1], zip(Self.countNames, counts).map { "\($0) \(String(format: "%.2f", $1))" })
             #expect(counts[0] > 0 && counts[1] > 0 && counts[3] > 0, "the counters work")
             for case (let column, let text?) in budgets.enumerated() {
@@ -65,14 +67,17 @@ private final class CountedServer {
         try waitForFlush()
     }
 
-    /// The first decile for requests that are sent one at a time. It leaves out the flushes, and whatever else is periodic.
-    func typicalCounts(of request: Request) throws -> [Double] {
+    /// The first decile. It leaves out the flushes, whatever else is periodic, and the connections of the threads that the read
+    /// pool starts after a slow read.
+    func typicalCounts(of request: Request, inBatchesOf batch: Int) throws -> [Double] {
         var readings = [try counters()]
         for _ in 0..<200 {
-            try send(request, count: 1)
+            try send(request, count: batch)
             readings.append(try counters())
         }
-        return (0..<4).map { column in zip(readings, readings.dropFirst()).map { $1[column] - $0[column] }.sorted()[20] }
+        return (0..<4).map { column in
+            zip(readings, readings.dropFirst()).map { $1[column] - $0[column] }.sorted()[20] / Double(batch)
+        }
     }
 
     /// The mean, which includes flushing the changes.

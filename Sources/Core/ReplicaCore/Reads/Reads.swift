@@ -38,6 +38,8 @@ package final class Reads: ReplicaComponent {
     /// The applied v2 index, with which the v2 cache is consistent.
     private(set) var keysIndex: UInt64
     private var revisions: ReadableRevisions
+    /// The end of the log when the applied state last had another member. That member's writes lie at or before it.
+    private var lastSharedIndex: Index = 0
     private var waiters = WaitList<Waiter>()
     /// The waiters that will share the next ReadIndex request.
     private var group: [UInt64] = []
@@ -63,11 +65,12 @@ package final class Reads: ReplicaComponent {
     ///
     /// A single voter that has just become the leader may hold entries that are committed, and were even acknowledged by the
     /// previous leader, but are not yet known to be. Until its opening entry is applied it uses ReadIndex, which waits for that
-    /// entry. A learner may apply and acknowledge a write before the leader does.
+    /// entry. A learner may apply and acknowledge a write before the leader does, and so may a member that has just been removed.
     private var isAlone: Bool {
-        !raft.hasPeers && raft.isEstablishedLeader
-            && raft.machine.members.allSatisfy { $0.id == context.id || $0.isRemoved }
+        !raft.hasPeers && raft.isEstablishedLeader && !hasAppliedPeers && raft.applied.index >= lastSharedIndex
     }
+
+    private var hasAppliedPeers: Bool { raft.machine.members.contains { $0.id != context.id && !$0.isRemoved } }
 
     /// A host that reads on other threads must pass on each change before any reply or event that follows it.
     package var view: ReadView {
@@ -251,6 +254,8 @@ package final class Reads: ReplicaComponent {
     // MARK: Cache maintenance
 
     func handleApplied(_ batch: AppliedBatch) {
+        // The machine has yet to see this batch.
+        if hasAppliedPeers { lastSharedIndex = raft.machine.core.log.last.index }
         keysIndex = batch.keysIndex
         revisions = ReadableRevisions(
             current: batch.revisions.current, compacted: batch.revisions.compacted, skipped: revisions.skipped)

@@ -10,9 +10,11 @@ final class ProxiedReads: V3ReadHost {
     private let replies: LoopQueue<ReplyBatch>
     /// The single keys of this tick, which share one wake-up of a thread.
     private var points: [ReadPool.Job] = []
+    private var isWatchingPoints = false
     /// The tickets of the steps in the pool of scans, by their number.
     private var tickets: [UInt64: UInt64] = [:]
 
+    private static let blockedNanoseconds: Int64 = 10_000_000
     /// Lets the pool start during a long tick.
     private static let maxBatchedPoints = 64
     /// Further single keys wait with the scans, where clients take turns and a read can be withdrawn.
@@ -51,10 +53,19 @@ final class ProxiedReads: V3ReadHost {
     private func submitPoints() {
         pools?.points.submit(points)
         points.removeAll(keepingCapacity: true)
+        watchPoints()
     }
 
-    /// Called once a second.
-    func tick() { pools?.points.wakeThreads() }
+    /// The pool leaves several keys to one thread. If that blocks on the first, the others get threads of their own after a while.
+    private func watchPoints() {
+        guard !exchange(&isWatchingPoints, with: true) else { return }
+        _ = timers.schedule(after: Self.blockedNanoseconds) { [self] in
+            isWatchingPoints = false
+            guard let pool = pools?.points, pool.count > 0 else { return }
+            pool.wakeThreads()
+            watchPoints()
+        }
+    }
 
     func withdrawStep(_ number: UInt64) { if let ticket = tickets.removeValue(forKey: number) { pools?.scans.withdraw(ticket) } }
 

@@ -44,8 +44,8 @@ struct ReplyBatch: Sendable {
     enum Reply: Sendable {
         /// Runs on the connection loop. It can capture nothing that belongs to the replica's loop.
         case call(@Sendable (ReplicaProxy) -> Void)
-        case v2Write(number: UInt64, ProposalResult, RequestTiming?)
-        case v3Write(number: UInt64, MVCCResult<MVCCOutcome>, RequestTiming?)
+        /// An index of `writes`. Their results would make every reply five times as large.
+        case write(Int)
         /// The result of a step of `V3Reads`.
         case page(number: UInt64, MVCCResult<ReadPage>)
         /// `event` is an index of `v2Events`.
@@ -58,7 +58,13 @@ struct ReplyBatch: Sendable {
         case v3Flush(stream: UInt64)
     }
 
+    enum WriteResult: Sendable {
+        case v2(number: UInt64, ProposalResult, RequestTiming?)
+        case v3(number: UInt64, MVCCResult<MVCCOutcome>, RequestTiming?)
+    }
+
     var replies: [Reply] = []
+    var writes: [WriteResult] = []
     /// Each event appears once, and is therefore encoded once on each loop.
     var v2Events: [Event] = []
     var v3Events: [MVCCEvent] = []

@@ -121,11 +121,11 @@ final class LinkEnd {
         case .call(let body): body(self)
         case .v2Write(let number, let command, let client):
             track(number) {
-                replica.writes.propose(command, client: client) { [self] in reply(.v2Write(number: number, $0, finish(number))) }
+                replica.writes.propose(command, client: client) { [self] in complete(.v2(number: number, $0, finish(number))) }
             }
         case .v3Write(let number, let command, let client):
             track(number) {
-                replica.writes.propose(command, client: client) { [self] in reply(.v3Write(number: number, $0, finish(number))) }
+                replica.writes.propose(command, client: client) { [self] in complete(.v3(number: number, $0, finish(number))) }
             }
         }
     }
@@ -163,11 +163,17 @@ final class LinkEnd {
         batch.replies.append(reply)
     }
 
+    private func complete(_ write: ReplyBatch.WriteResult) {
+        reply(.write(batch.writes.count))
+        batch.writes.append(write)
+    }
+
     fileprivate func flush(evenIfEmpty: Bool) {
         guard evenIfEmpty || !batch.replies.isEmpty || !batch.receipts.isEmpty else { return }
         watches.endBatch()
-        let count = batch.replies.count
+        let counts = (replies: batch.replies.count, writes: batch.writes.count)
         replies.post(exchange(&batch, with: ReplyBatch()))
-        batch.replies.reserveCapacity(min(count, 64))
+        batch.replies.reserveCapacity(min(counts.replies, 64))
+        batch.writes.reserveCapacity(min(counts.writes, 64))
     }
 }

@@ -83,7 +83,6 @@ package final class ReplicaProxy {
         let proxy = NIOLoopBound(self, eventLoop: link.loop)
         link.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
             proxy.value.withLatestView {}
-            proxy.value.reads.tick()
         }
     }
 
@@ -145,10 +144,7 @@ package final class ReplicaProxy {
     private func deliver(_ reply: ReplyBatch.Reply, of delivery: inout Delivery) {
         switch reply {
         case .call(let body): body(self)
-        case .v2Write(let number, let result, let timing):
-            if case .v2Write(let run) = completions.removeValue(forKey: number) { withTiming(timing) { run(result) } }
-        case .v3Write(let number, let result, let timing):
-            if case .v3Write(let run) = completions.removeValue(forKey: number) { withTiming(timing) { run(result) } }
+        case .write(let position): complete(delivery.batch.writes[position])
         case .page(let number, let result): reads.complete(number, result)
         case .v2Event(let watch, let event, let isTwice): watches.push(delivery.v2Events[event], to: watch, twice: isTwice)
         case .v2Flush(let watch): watches.v2[watch]?.sink.flushEvents()
@@ -157,6 +153,15 @@ package final class ReplicaProxy {
         case .v3Hold(let stream, let watch, let positions):
             watches.streams[stream]?.hold(delivery.events(at: positions), watch: watch)
         case .v3Flush(let stream): watches.streams[stream]?.sink.flush()
+        }
+    }
+
+    private func complete(_ write: ReplyBatch.WriteResult) {
+        switch write {
+        case .v2(let number, let result, let timing):
+            if case .v2Write(let run) = completions.removeValue(forKey: number) { withTiming(timing) { run(result) } }
+        case .v3(let number, let result, let timing):
+            if case .v3Write(let run) = completions.removeValue(forKey: number) { withTiming(timing) { run(result) } }
         }
     }
 

@@ -53,8 +53,11 @@ final class PublishedView: Sendable {
     var latest: ReplicaView { view.withLockedValue { $0 } }
 
     func publish(_ new: ReplicaView) {
-        view.withLockedValue { $0 = new }
-        number.store(new.number, ordering: .sequentiallyConsistent)
+        // Under the lock, or one loop could answer from a view that another, asked later, does not know to exist.
+        view.withLockedValue { view in
+            number.store(new.number, ordering: .sequentiallyConsistent)
+            view = new
+        }
     }
 
     func view(newerThan known: ReplicaView) -> ReplicaView? {

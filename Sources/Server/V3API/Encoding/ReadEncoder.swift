@@ -13,7 +13,7 @@ struct ReadEncoder {
     init(_ header: V3Header) { self.header = header }
 
     mutating func write(_ page: ReadPage) throws(V3Error) {
-        body.reserveCapacity(minimumWritableBytes: page.bytes + 64)
+        body.reserveCapacity(minimumWritableBytes: page.encodedBytes)
         for piece in page.pieces {
             switch piece {
             case .beginTxn(let succeeded):
@@ -40,6 +40,18 @@ struct ReadEncoder {
 
     private mutating func endOperation() {
         for _ in 1...2 { if let start = starts.popLast() { body.endMessage(at: start) } }
+    }
+}
+
+extension ReadPage {
+    /// A key has less overhead in protobuf than in the page.
+    static let bytesSavedPerKey = 96
+
+    /// About the size in protobuf. A buffer rounds its capacity up to a power of two, so a generous estimate can double it.
+    var encodedBytes: Int {
+        var size = bytes + 64
+        for case .range(let found, _) in pieces { size -= Self.bytesSavedPerKey * found.keyValues.count }
+        return size
     }
 }
 

@@ -85,8 +85,7 @@ final class PagedRead {
         for case .range(let found, let isLast) in page.pieces {
             // A small transaction can read the same keys thousands of times, whereas one range is no larger than the store.
             guard earlierRanges <= budget.maxBytes else { throw .readTooLarge }
-            // A key has less overhead in protobuf than in the page.
-            size.bytes -= 96 * found.keyValues.count
+            size.bytes -= ReadPage.bytesSavedPerKey * found.keyValues.count
             if isLast { size.ofEndedRanges = size.bytes }
         }
         guard page.cursorBytes <= budget.maxBytes, size.bytes <= budget.maxResponseBytes else { throw .readTooLarge }
@@ -193,7 +192,7 @@ final class RangeStreamCall: RequestStream, PageConsumer {
         for case .range(let found, let isLast) in page.pieces where isLast || !found.keyValues.isEmpty {
             sentKeys += found.keyValues.count
             caller.trace.streamedKeys = (sentKeys, Int(found.count))
-            var message = ByteBufferAllocator().buffer(capacity: page.bytes + 64)
+            var message = ByteBufferAllocator().buffer(capacity: page.encodedBytes)
             let start = message.beginMessage(1)
             if isLast { message.writeHeader(context.header(revision)) }
             message.writeRange(found, isLast: isLast)
