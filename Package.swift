@@ -12,7 +12,7 @@ let settings: [SwiftSetting] = [
 ]
 
 // To add a migration, add its SQL file, its name here, and a line in migrations/Migrations.swift.
-let migrations = ["0017_log_initial", "0018_tree_initial", "0019_history_initial"]
+let migrations = ["0001_log_initial", "0002_tree_initial", "0003_history_initial"]
 
 /// A library below `Sources/`, named after its directory.
 func module(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target {

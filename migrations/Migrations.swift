@@ -10,15 +10,15 @@ package enum Migrations {
     }
 
     package static let log: [File] = [
-        File(number: 17, format: 1, title: "log initial", sql: text(PackageResources._017_log_initial_sql))
+        File(number: 1, format: 1, title: "log initial", sql: text(PackageResources._001_log_initial_sql))
     ]
 
     package static let tree: [File] = [
-        File(number: 18, format: 1, title: "tree initial", sql: text(PackageResources._018_tree_initial_sql))
+        File(number: 2, format: 1, title: "tree initial", sql: text(PackageResources._002_tree_initial_sql))
     ]
 
     package static let history: [File] = [
-        File(number: 19, format: 1, title: "history initial", sql: text(PackageResources._019_history_initial_sql))
+        File(number: 3, format: 1, title: "history initial", sql: text(PackageResources._003_history_initial_sql))
     ]
 
     private static func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }

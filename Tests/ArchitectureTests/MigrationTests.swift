@@ -9,7 +9,7 @@ struct MigrationTests {
         #expect(!files.isEmpty)
         for (position, file) in files.enumerated() {
             #expect(file.wholeMatch(of: /\d{4}_(log|tree|history)_[a-z0-9_]+/) != nil, "\(file)")
-            #expect(Int(file.prefix(4)) == position + 17, "\(file)")
+            #expect(Int(file.prefix(4)) == position + 1, "\(file)")
         }
 
         let manifest = try SourceTree.text("Package.swift")
@@ -21,7 +21,7 @@ struct MigrationTests {
             of: /File\(number: (\d+), format: \d+, title: "([^"]*)", sql: text\(PackageResources\._(\w+)_sql\)\)/)
         // The generated identifier has an underscore in place of the leading digit.
         let named = lines.map { (Int($0.output.1) ?? 0, String($0.output.3), String($0.output.2)) }.sorted { $0.0 < $1.0 }
-        #expect(named.map(\.0) == Array(17..<17 + files.count))
+        #expect(named.map(\.0) == Array(1..<1 + files.count))
         #expect(named.map { "0" + $0.1 } == files)
         let titles = files.map { String($0.dropFirst(5)).split(separator: "_").joined(separator: " ") }
         #expect(named.map(\.2) == titles)

@@ -102,7 +102,7 @@ struct HostileFileTests {
             "UPDATE events SET action = 77", "UPDATE events SET action = -1", "UPDATE events SET \"index\" = -\"index\"",
             "UPDATE events SET \"index\" = 9223372036854775807 WHERE \"index\" = 20", "DELETE FROM events WHERE \"index\" = 20",
             "UPDATE events SET path = 'no slash'", "UPDATE events SET value = value || 'x'", "UPDATE members SET id = 'zz'",
-            "DELETE FROM members", "UPDATE members SET id = '1'", "DROP TABLE events", "DROP VIEW keys",
+            "DELETE FROM members", "UPDATE members SET id = '1'", "DROP TABLE events", "DROP VIEW v2_keys",
             "DROP TABLE nodes; CREATE VIEW nodes AS SELECT 1",
             "DROP TABLE state; CREATE VIEW state AS \(endlessQuery)", "CREATE TABLE mine(x)",
             "INSERT INTO schema_migrations VALUES (99, 'from the future', '')",
@@ -238,7 +238,7 @@ struct HostileFileTests {
             "CREATE TRIGGER t AFTER DELETE ON events BEGIN DELETE FROM nodes; END", "CREATE TABLE more(x)",
             "INSERT INTO schema_migrations VALUES (99, 'from the future', '')",
             "DROP TABLE backup; CREATE VIEW backup AS SELECT 1",
-            "DROP VIEW keys; CREATE VIEW keys AS SELECT 1", "DROP INDEX nodes_expiration",
+            "DROP VIEW v2_keys; CREATE VIEW v2_keys AS SELECT 1", "DROP INDEX nodes_expiration",
         ])
     func tamperedBackupIsRejected(sql: String) throws {
         let scratch = TestDirectory()

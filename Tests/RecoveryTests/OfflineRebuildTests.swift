@@ -69,7 +69,7 @@ struct OfflineRebuildTests {
         #expect(try BackupFile.verify(scratch("b")) == manifest)
         #expect(Set(try FileManager.default.contentsOfDirectory(atPath: scratch.path)) == ["b", "d"])
         let connection = try Connection(scratch("b"), as: .immutable)
-        #expect(try connection.integer("SELECT count(*) FROM keys") == Int64(sample.model.table.count))
+        #expect(try connection.integer("SELECT count(*) FROM v2_keys") == Int64(sample.model.table.count))
         // Bytes 18 and 19 are 1 if the file is not in WAL mode (sqlite.org/fileformat2.html#the_database_header).
         #expect(try #require(FileManager.default.contents(atPath: scratch("b")))[18...19] == Data([1, 1]))
         let hot = try PreparedCopy(

@@ -71,8 +71,12 @@ package struct Restore: Sendable {
     }
 
     private func build(from source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
-        guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
         let backup = builder.scratch + "/imported.db"
+        if ReleaseCandidateBackup.isOne(source) {
+            try mappingStorageErrors { () throws(StorageError) in try ReleaseCandidateBackup.convert(source, to: backup) }
+            return try restore(backup, with: builder)
+        }
+        guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
         let (outcome, owner) = try mappingStorageErrors { () throws(StorageError) in
             let etcd = try EtcdImport(source, skipsDigest: skipsDigest)
             return (try etcd.write(to: backup), etcd.log?.node)

@@ -1,16 +1,19 @@
 /// One numbered schema migration.
-package struct Migration: Sendable {
+package struct Migration: Hashable, Sendable {
     package let number: Int
     /// The cluster's format version from which on the migration applies.
     package let format: Int
     package let title: String
     package let sql: String
+    /// The `PRAGMA application_id` of the kind of file that it changes.
+    package let applicationID: Int32
 
-    package init(number: Int, format: Int = 1, title: String, sql: String) {
+    package init(number: Int, format: Int = 1, title: String, sql: String, applicationID: Int32 = 0) {
         self.number = number
         self.format = format
         self.title = title
         self.sql = sql
+        self.applicationID = applicationID
     }
 }
 
@@ -20,14 +23,17 @@ package enum Migrator {
         case sqlite(SQLiteError)
         /// The file was written by a newer version.
         case newer(file: String, found: Int, known: Int)
-        /// The file's schema precedes the first migration.
-        case older(file: String, found: Int)
+        /// The file is of another kind, or from before the first release.
+        case unknown(file: String, applicationID: Int64)
 
         package var description: String {
             switch self {
             case .sqlite(let error): return error.description
-            case .older(let file, let found):
-                return "\(file) has an unknown format: schema number \(found) is not valid for this kind of file; "
+            case .unknown(let file, applicationID: 0):
+                return "\(file) has an unknown format: it has no application ID. If etclite 1.0.0-rc.1 wrote it, make a backup "
+                    + "with that version, and run this version's: etcliteutl restore BACKUP --data-dir NEW"
+            case .unknown(let file, _):
+                return "\(file) has an unknown format: its application ID or schema number is not valid for this kind of file; "
                     + "check the path, or use the program that wrote it"
             case .newer(let file, let found, let known):
                 return "\(file): its schema is number \(found), but this version supports only up to \(known); "
@@ -44,14 +50,21 @@ package enum Migrator {
         return Int(try connection.integer("SELECT max(number) FROM schema_migrations") ?? 0)
     }
 
-    /// Returns the file's schema version, or throws if it is outside the range of `catalogue`.
+    /// Returns the file's schema version, or throws if the file is not one that `catalogue` creates.
     @discardableResult
     package static func requireKnown(_ connection: Connection, _ catalogue: [Migration]) throws(MigrationError) -> Int {
         let found: Int
-        do { found = try version(of: connection) } catch { throw .sqlite(error) }
+        let applicationID: Int64
+        do {
+            found = try version(of: connection)
+            applicationID = try connection.integer("PRAGMA application_id") ?? 0
+        } catch { throw .sqlite(error) }
+        guard found != 0 else { return 0 }
+        guard let first = catalogue.first, applicationID == first.applicationID, found >= first.number else {
+            throw .unknown(file: connection.path, applicationID: applicationID)
+        }
         let known = catalogue.last?.number ?? 0
         guard found <= known else { throw .newer(file: connection.path, found: found, known: known) }
-        guard found == 0 || found >= catalogue.first?.number ?? 0 else { throw .older(file: connection.path, found: found) }
         return found
     }
 
@@ -77,6 +90,7 @@ package enum Migrator {
                 number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT
             """)
         try connection.execute(migration.sql)
+        try connection.execute("PRAGMA application_id = \(migration.applicationID)")
         // A second copy of the number, for salvage. The upper half, "et", tells it from a value that an operator has set.
         if migration.format > 1 { try connection.execute("PRAGMA user_version = \(0x6574 << 16 | migration.number)") }
         let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")

@@ -38,7 +38,7 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
         case .sqlite(let error): self.init(error)
         case .newer(let file, let found, _):
             self = .rejected("\(file) has a newer format, with schema number \(found): \(FormatVersion.advice)")
-        case .older: self = .rejected(error.description)
+        case .unknown: self = .rejected(error.description)
         }
     }
 

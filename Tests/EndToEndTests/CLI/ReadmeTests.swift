@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@Suite("README.md", .blocking)
+@Suite("The sessions in README.md and the guides", .blocking)
 struct ReadmeTests {
     /// A `$ ` line of a `console` block, and the output shown below it.
     private struct Step {
@@ -16,14 +16,25 @@ struct ReadmeTests {
     }
 
     @Test func readmeHasAtMost150Lines() throws {
-        #expect(try readmeLines().count <= 150)
+        #expect(try lines(of: "README.md").count <= 150)
     }
 
     @Test func firstSessionPrintsTheOutputShown() throws {
-        let steps = try sessionSteps()
+        let steps = try sessionSteps(of: "README.md")
         let programs = Set(steps.map { String($0.command.prefix(while: { $0 != " " })) })
         try #require(programs.isSuperset(of: ["etclitectl", "curl", "sqlite3", "etcliteutl"]))
+        try run(steps, after: [])
+    }
 
+    /// A guide assumes that the programs are installed, and that a new member runs in `default.etcd`.
+    @Test(arguments: ["docs/sql.md"])
+    func guidePrintsTheOutputShown(page: String) throws {
+        let steps = try sessionSteps(of: page)
+        try #require(!steps.isEmpty)
+        try run(steps, after: ["export PATH=$PWD/.build/programs:$PATH ETCDCTL_ENDPOINTS=127.0.0.1:2379"])
+    }
+
+    private func run(_ steps: [Step], after exports: [String]) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("default.etcd"))
         let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
@@ -33,7 +44,7 @@ struct ReadmeTests {
         let environment = ["no_proxy": "127.0.0.1"]
         // Each command gets a new shell, which first repeats the session's exports.
         var prelude = "cd '\(testDir.path)'\n"
-        for step in steps {
+        for step in exports.map({ Step(command: $0) }) + steps {
             let command = step.command.replacingOccurrences(of: "127.0.0.1:2379", with: "127.0.0.1:\(server.port)")
             if command.hasPrefix("export ") {
                 prelude += command + "\n"
@@ -48,15 +59,15 @@ struct ReadmeTests {
         try server.stop()
     }
 
-    private func readmeLines() throws -> [String] {
-        let text = try String(contentsOfFile: Repository.root + "/README.md", encoding: .utf8)
+    private func lines(of page: String) throws -> [String] {
+        let text = try String(contentsOfFile: Repository.root + "/" + page, encoding: .utf8)
         return Array(text.components(separatedBy: "\n").dropLast())
     }
 
-    private func sessionSteps() throws -> [Step] {
+    private func sessionSteps(of page: String) throws -> [Step] {
         var steps: [Step] = []
         var isInSession = false
-        for line in try readmeLines() {
+        for line in try lines(of: page) {
             if line.hasPrefix("```") {
                 isInSession = line == "```console"
             } else if isInSession, line.hasPrefix("$ ") {

@@ -298,7 +298,7 @@ final class RecorderTests {
         #expect(try sql("SELECT * FROM v3_leases") == "0000000000000001|900|1\n")
         try write(put("/app/a", "three"), delete("/app/b"))
         #expect(try eventually { try sql("SELECT compacted, (SELECT count(*) FROM leases) FROM state") == "4|0\n" })
-        #expect(try sql("SELECT value, created, modified, version FROM v3_keys") == "three|2|4|3\n")
+        #expect(try sql("SELECT value, create_revision, mod_revision, version FROM v3_keys") == "three|2|4|3\n")
         #expect(try tool("history", directory, "--v3", "/app/a").contains(#/unknown .*"two"/#))
         #expect(try tool("get", directory, "--v3", "/app/a", "--at", "@2") == "one\n")
         #expect(try tool("du", directory, "--v3").contains("/app/"))

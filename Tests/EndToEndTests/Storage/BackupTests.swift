@@ -66,7 +66,7 @@ struct BackupTests {
         if Program.isInstalled("sqlite3") {
             let shell = try Program.sqlite3(
                 testDir("hot1"),
-                "select keys_index >= \(before.highestIndex), length(state_hash) from backup; select count(*) > 0 from keys")
+                "select keys_index >= \(before.highestIndex), length(state_hash) from backup; select count(*) > 0 from v2_keys")
             #expect(shell.text == "1|32\n1\n", "\(shell.text)")
         }
     }

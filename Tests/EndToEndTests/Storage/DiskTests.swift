@@ -115,7 +115,7 @@ struct DiskTests {
         let disk = try FillingDisk(at: "tree.db-wal", in: testDir)
         let server = try Server(testDir("data"), environment: disk.environment)
         func flushedKeys() throws -> String {
-            try Program.sqlite3(testDir("data/member/tree.db"), "SELECT path FROM keys WHERE NOT dir").text
+            try Program.sqlite3(testDir("data/member/tree.db"), "SELECT key FROM v2_keys WHERE NOT dir").text
         }
         // With nothing left to flush, the disk fills up only after the next write is in the log.
         try #require(server.client().put("/dir/small", "1").isSuccess)

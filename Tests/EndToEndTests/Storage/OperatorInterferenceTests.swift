@@ -25,7 +25,7 @@ struct OperatorInterferenceTests {
             #expect(["locked", "readonly", "1|-1|-1"].contains { run.text.contains($0) }, "\(sql): \(run.text)")
             #expect(try client.put("/meanwhile", "1").isSuccess)
         }
-        #expect(try Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM keys").succeeded)
+        #expect(try Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM v2_keys").succeeded)
         server.kill()
         try server.restart()
         #expect(try server.client().get("/meanwhile").decodeBody().node?.value == "1")

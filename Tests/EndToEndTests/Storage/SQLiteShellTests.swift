@@ -5,7 +5,8 @@ import Testing
 @Suite("Access with the sqlite3 shell", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct SQLiteShellTests {
     private func keys(_ directory: String) throws -> Set<String> {
-        let run = try Program.sqlite3(directory + "/member/tree.db", "select path, value, dir, created, modified, ttl from keys")
+        let run = try Program.sqlite3(
+            directory + "/member/tree.db", "select key, value, dir, createdIndex, modifiedIndex, ttl from v2_keys")
         #expect(run.succeeded, "\(run.text)")
         return Set(run.text.split(separator: "\n").map(String.init))
     }
@@ -13,7 +14,7 @@ struct SQLiteShellTests {
     private func entries(_ directory: String) throws -> [String] {
         let run = try Program.sqlite3(
             directory + "/member/log.db",
-            "select \"index\", term, kind, operation, path, value, time, client from entries order by 1")
+            "select \"index\", term, kind, operation, key, value, time, client from entries order by 1")
         #expect(run.succeeded, "\(run.text)")
         return run.text.split(separator: "\n").map(String.init)
     }

@@ -105,7 +105,7 @@ struct SalvageTests {
         #expect(run.termination == .exit(report.lossless ? 0 : 1), "\(context)")
         let rows = try query(
             new + "/member/tree.db",
-            "SELECT 'v2 ' || path, value FROM keys WHERE NOT dir UNION ALL SELECT 'v3 ' || key, value FROM v3_keys")
+            "SELECT 'v2 ' || key, value FROM v2_keys WHERE NOT dir UNION ALL SELECT 'v3 ' || key, value FROM v3_keys")
         let found = Dictionary(uniqueKeysWithValues: rows.map { $0.components(separatedBy: "|") }.map { ($0[0], $0[1]) })
         let outdated = Set(report.lostKeys.filter { $0.reason == "outdated" }.map { "\($0.api) \($0.key)" })
         #expect(found.keys.filter { found[$0] != expected[$0] && !outdated.contains($0) } == [], "wrong values; \(context)")

@@ -91,12 +91,14 @@ struct GoldenFileTests {
         #expect(try Golden.unrecorded("migrations", table) == [], "run tools/golden")
     }
 
-    @Test(arguments: [(10, "unknown format"), (9999, "9999")])
-    func unknownFormatIsRejectedUnchanged(number: Int, message: String) throws {
+    @Test(arguments: [
+        ("PRAGMA application_id = 7", "unknown format"), ("UPDATE schema_migrations SET number = 9999", "9999"),
+    ])
+    func unknownFormatIsRejectedUnchanged(edit: String, message: String) throws {
         let files = try GoldenFiles(of: Golden.releases[0])
         for name in ["clean/member/log.db", "clean/member/tree.db", "backup.db"] {
             let file = try Connection(files.directory(name), as: .scratch)
-            try file.execute("UPDATE schema_migrations SET number = \(number)")
+            try file.execute(edit)
             // The early check reads only the main file.
             try file.execute("PRAGMA wal_checkpoint(TRUNCATE)")
             file.close()

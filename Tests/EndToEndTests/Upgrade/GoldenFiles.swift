@@ -8,15 +8,17 @@ struct GoldenFiles {
     let directory: TestDirectory
     var environment: [String: String]
 
-    init(of release: String) throws {
+    init(of release: String) throws { try self.init(archive: "\(release)/files.tar.gz") }
+
+    /// - Parameter archive: A path below `Tests/Golden`.
+    init(archive: String) throws {
         directory = try TestDirectory()
         let programs = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
         environment = [
             "PATH": programs + ":" + (ProcessInfo.processInfo.environment["PATH"] ?? ""), "TMPDIR": directory.path,
             "ETCDCTL_COMMAND_TIMEOUT": "60s", "ETCDCTL_DIAL_TIMEOUT": "60s",
         ]
-        let archive = "\(Golden.root)/\(release)/files.tar.gz"
-        try #require(Run("tar", ["-xzf", archive, "--no-same-owner", "-C", directory.path]).succeeded)
+        try #require(Run("tar", ["-xzf", Golden.root + "/" + archive, "--no-same-owner", "-C", directory.path]).succeeded)
     }
 
     /// The lines of a file of commands in `Tests/Golden`.

@@ -33,7 +33,9 @@ struct SalvageFormatTests {
     }
 
     @Test func laterFormatIsRejected() throws {
-        try Migrator.apply(Migration(number: 999, format: 2, title: "later", sql: "CREATE TABLE later(x)"), to: database)
+        let later = Migration(
+            number: 999, format: 2, title: "later", sql: "CREATE TABLE later(x)", applicationID: Schema.state[0].applicationID)
+        try Migrator.apply(later, to: database)
         let failure = try #require(throws: StorageError.self) { try salvage() }
         #expect("\(failure)".contains("has schema number 999"))
     }

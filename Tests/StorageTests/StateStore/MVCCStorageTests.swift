@@ -300,15 +300,15 @@ struct MVCCStorageTests {
         let connection = try Connection(path, as: .reader)
         func text(_ sql: String) throws -> String? { try connection.text(sql) }
         #expect(
-            try text("SELECT key || value || modified || version || lease FROM v3_keys") == "/registry/ä{}\n" + "21"
+            try text("SELECT key || value || mod_revision || version || lease FROM v3_keys") == "/registry/ä{}\n" + "21"
                 + "000000000000002a")
         #expect(
             try text(
-                "SELECT group_concat(revision || action || key || ifnull(value, '-') || time || client, ' ') FROM v3_history WHERE revision > 2"
+                "SELECT group_concat(revision || type || key || ifnull(value, '-') || time || client, ' ') FROM v3_revisions WHERE revision > 2"
             )
-                == "3putX'6100'X'FF'1970-01-01T00:00:03.000000000Zu@1.2.3.4:5 4deleteX'6100'-1970-01-01T00:00:04.000000000Zu@1.2.3.4:5"
+                == "3PUTX'6100'X'FF'1970-01-01T00:00:03.000000000Zu@1.2.3.4:5 4DELETEX'6100'-1970-01-01T00:00:04.000000000Zu@1.2.3.4:5"
         )
-        #expect(try text("SELECT lease || seconds || keys FROM v3_leases") == "000000000000002a601")
-        #expect(try text("SELECT revision || compacted || removed FROM v3_compaction") == "400")
+        #expect(try text("SELECT id || ttl || keys FROM v3_leases") == "000000000000002a601")
+        #expect(try text("SELECT revision || compact_revision || purged_revision FROM v3_compaction") == "400")
     }
 }

@@ -253,10 +253,10 @@ struct StateWriterTests {
     func sqliteShellReadsViews() throws {
         let fixture = try makeStateDatabase(path, entries: 2)
         #expect(
-            try Shell.run(path, "SELECT path, value, dir, created, modified, ttl, expiration FROM keys")
+            try Shell.run(path, "SELECT key, value, dir, createdIndex, modifiedIndex, ttl, expiration FROM v2_keys")
                 == "/key||1|1|1||\n/key/1|value 1|0|1|1||\n/key/2|value 2|0|2|2||\n")
         #expect(
-            try Shell.run(path, "SELECT \"index\", action, path, value, time FROM history WHERE \"index\" = 2")
+            try Shell.run(path, "SELECT modifiedIndex, action, key, value, time FROM v2_events WHERE modifiedIndex = 2")
                 == "2|set|/key/2|value 2|1970-01-01T00:00:02.000000000Z\n")
         try fixture.close()
         let log = directory.file("log.db")

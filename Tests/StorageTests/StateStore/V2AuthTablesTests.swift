@@ -58,7 +58,7 @@ struct V2AuthTablesTests {
         #expect(try StateMachine(reader: store.reader(), historyEvents: 10).access == expected)
         try store.close()
         let rows = try Shell.run(
-            path, "SELECT user || ' ' || role || ' ' || ifnull(act || ' ' || pattern, '-') FROM rights ORDER BY 1")
+            path, "SELECT user || ' ' || role || ' ' || ifnull(type || ' ' || pattern, '-') FROM v2_permissions ORDER BY 1")
         #expect(
             rows.contains("alice dev read /b/*") && rows.contains("alice missing -") && rows.contains("(guests) guest write /*"))
     }
@@ -68,7 +68,7 @@ struct V2AuthTablesTests {
         arguments: [
             "UPDATE v2_auth SET enabled = 0", "UPDATE v2_users SET password = 'x' WHERE name = 'root'",
             "DELETE FROM v2_user_roles WHERE user = 'alice'",
-            "UPDATE v2_permissions SET pattern = '/*' WHERE pattern = '/a'",
+            "UPDATE v2_role_permissions SET pattern = '/*' WHERE pattern = '/a'",
             "UPDATE v2_roles SET has_write = 1 WHERE name = 'dev'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {

@@ -54,12 +54,8 @@ struct V3AuthTablesTests {
             try StateMachine(reader: store.reader(), historyEvents: 10).access
                 == V2AuthStore(isEnabled: false, users: [], roles: [], v3: expected))
         try store.close()
-        let rows = try Shell.run(
-            path,
-            "SELECT user || ' ' || role || ' ' || act || ' ' || key || ' ' || extent || ifnull(' ' || until, '') FROM v3_rights ORDER BY 1"
-        )
-        #expect(rows.contains("cn dev read /a to before /b") && rows.contains("cn dev readwrite x and all behind it"))
-        #expect(rows.contains("root root readwrite  and all behind it") && rows.contains("cn dev write X'00FF' alone"))
+        let rows = try Shell.run(path, "SELECT * FROM v3_permissions ORDER BY user, type")
+        #expect(rows == "cn|dev|read|/a|/b\ncn|dev|readwrite|x|X'00'\ncn|dev|write|X'00FF'|\nroot|root|readwrite||X'00'\n")
     }
 
     @Test(
@@ -67,8 +63,8 @@ struct V3AuthTablesTests {
         arguments: [
             "UPDATE v3_auth SET enabled = 0", "UPDATE v3_users SET password = 'x' WHERE name = 'cn'",
             "INSERT INTO v3_user_roles VALUES ('cn', 'root')",
-            "UPDATE v3_permissions SET range_end = x'00' WHERE key = CAST('/a' AS BLOB)",
-            "UPDATE v3_permissions SET type = 'readwrite'", "DELETE FROM v3_roles WHERE name = 'none'",
+            "UPDATE v3_role_permissions SET range_end = x'00' WHERE key = CAST('/a' AS BLOB)",
+            "UPDATE v3_role_permissions SET type = 'readwrite'", "DELETE FROM v3_roles WHERE name = 'none'",
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {
         try fill()

@@ -75,9 +75,9 @@ struct ValueLogTests {
         try fixture.flush()
         #expect(try count() == 3)
         #expect(try integer("SELECT count(*) FROM nodes WHERE value_index = modified AND value = ''") == 2)
-        #expect(try integer("SELECT count(*) FROM keys WHERE path = '/long' AND value = '\(long("m"))'") == 1)
-        #expect(try integer("SELECT sum(length(value)) FROM keys") == Int64(2 * ValueLog.maxInlineBytes + 1 + 1 << 20))
-        #expect(try integer("SELECT count(*) FROM history WHERE value = '\(long("m"))' AND previous_value = '\(long("l"))'") == 1)
+        #expect(try integer("SELECT count(*) FROM v2_keys WHERE key = '/long' AND value = '\(long("m"))'") == 1)
+        #expect(try integer("SELECT sum(length(value)) FROM v2_keys") == Int64(2 * ValueLog.maxInlineBytes + 1 + 1 << 20))
+        #expect(try integer("SELECT count(*) FROM v2_events WHERE value = '\(long("m"))' AND prevValue = '\(long("l"))'") == 1)
         for (path, expected) in [
             ("/short", long("s", ValueLog.maxInlineBytes)), ("/long", long("m")), ("/d/huge", long("h", 1 << 20)),
         ] {

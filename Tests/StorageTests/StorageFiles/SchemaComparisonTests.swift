@@ -8,7 +8,9 @@ struct SchemaComparisonTests {
     @Test func fileWithOtherCommentsHasTheSameSchema() throws {
         for catalogue in [Schema.log, Schema.state, Schema.history] {
             let reworded = catalogue.map {
-                Migration(number: $0.number, title: $0.title, sql: $0.sql.replacing("-- ", with: "/* it's new */ -- \"also "))
+                Migration(
+                    number: $0.number, title: $0.title, sql: $0.sql.replacing("-- ", with: "/* it's new */ -- \"also "),
+                    applicationID: $0.applicationID)
             }
             let connection = try Connection(":memory:", as: .scratch)
             _ = try Migrator.migrate(connection, reworded, upTo: 1)

@@ -33,6 +33,9 @@ final class ReadableTables {
         guard !isSchemaComplete || roots["schema_migrations"] != nil else {
             throw .rejected("\(path) is not an etclite state database or backup; name a data directory or a backup")
         }
+        if let id = file.page(1)?[68..<72].reduce(Int64(0), { $0 << 8 | Int64($1) }), id != Schema.state[0].applicationID {
+            throw StorageError(Migrator.MigrationError.unknown(file: path, applicationID: id))
+        }
         let number = try ReadableTables.schemaNumber(walker, roots["schema_migrations"]) ?? headerNumber
         format = try ReadableTables.requireKnownFormat(number ?? 0, path)
         connection = try ReadableTables.makeDatabase(scratch, format: format)

@@ -29,8 +29,8 @@ struct SalvagedMetadata {
         (leases, format) = (try reader.leaseTTLs(), tables.format)
         guard !isVerified else { return }
         (hasAllMembers, hasAllLeases) = (tables.isComplete("members"), tables.isComplete("leases"))
-        hasAllV2Access = tables.isComplete("v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_permissions")
-        hasAllV3Access = tables.isComplete("v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_permissions")
+        hasAllV2Access = tables.isComplete("v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_role_permissions")
+        hasAllV3Access = tables.isComplete("v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_role_permissions")
         // Authentication cannot be enabled without a root user. If it can have been, and the switch is lost, it is on.
         if !tables.isComplete("v2_auth"), !tables.isComplete("v2_users") || access.user(BuiltIn.root) != nil {
             access = V2AuthStore(isEnabled: true, users: access.users, roles: access.roles, v3: access.v3)

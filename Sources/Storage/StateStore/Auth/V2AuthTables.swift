@@ -5,7 +5,7 @@ import SQLite
 /// on each change.
 enum V2AuthTables {
     static func write(_ access: V2AuthStore, into connection: Connection) throws(SQLiteError) {
-        for table in ["v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_permissions"] {
+        for table in ["v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_role_permissions"] {
             try connection.execute("DELETE FROM \(table)")
         }
         try connection.execute("INSERT INTO v2_auth VALUES (1, \(access.isEnabled ? 1 : 0))")
@@ -24,7 +24,7 @@ enum V2AuthTables {
             }
         }
         let role = try connection.prepare("INSERT INTO v2_roles VALUES (?, ?, ?)")
-        let pattern = try connection.prepare("INSERT INTO v2_permissions VALUES (?, ?, ?, ?)")
+        let pattern = try connection.prepare("INSERT INTO v2_role_permissions VALUES (?, ?, ?, ?)")
         for item in access.roles {
             try role.bind(1, text: item.name)
             try role.bind(2, item.permissions.read == nil ? 0 : 1)
@@ -54,7 +54,7 @@ enum V2AuthTables {
             users.append(User(name: name, password: row.bytes(1), roles: row.integer(2) == 0 ? nil : granted[name] ?? []))
         }
         var patterns: [AuthName: Permissions] = [:]
-        try connection.forEachRow("SELECT role, type, pattern FROM v2_permissions ORDER BY role, type, position") { row in
+        try connection.forEachRow("SELECT role, type, pattern FROM v2_role_permissions ORDER BY role, type, position") { row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
             if row.text(1) == "read" { permissions.read?.append(row.bytes(2)) } else { permissions.write?.append(row.bytes(2)) }
             patterns[row.bytes(0)] = permissions

@@ -9,7 +9,7 @@ enum V3AuthTables {
     ]
 
     static func write(_ access: V3AuthStore, into connection: Connection) throws(SQLiteError) {
-        for table in ["v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_permissions"] {
+        for table in ["v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_role_permissions"] {
             try connection.execute("DELETE FROM \(table)")
         }
         if access.isUntouched { return }
@@ -27,7 +27,7 @@ enum V3AuthTables {
             }
         }
         let role = try connection.prepare("INSERT INTO v3_roles VALUES (?)")
-        let grant = try connection.prepare("INSERT INTO v3_permissions VALUES (?, ?, ?, ?, ?)")
+        let grant = try connection.prepare("INSERT INTO v3_role_permissions VALUES (?, ?, ?, ?, ?)")
         for item in access.roles {
             try role.bind(1, text: item.name)
             try role.run()
@@ -59,7 +59,7 @@ enum V3AuthTables {
             users.append(V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? []))
         }
         var grants: [AuthName: [RangePermission]] = [:]
-        try connection.forEachRow("SELECT role, type, key, range_end FROM v3_permissions ORDER BY role, position") {
+        try connection.forEachRow("SELECT role, type, key, range_end FROM v3_role_permissions ORDER BY role, position") {
             row in
             // Any other value is corruption, which the state checksum detects.
             let permissionType = permissionNames.first { $0.1 == row.text(1) }?.0 ?? .read

@@ -303,5 +303,5 @@ package final class SegmentWriter {
         guard allowance >= 0 else { throw .diskFull("the changes of one flush exceed the space allowed for the history") }
     }
 
-    package static let keyIndexSQL = "CREATE INDEX changes_key ON changes(api, key)"
+    package static let keyIndexSQL = "CREATE INDEX changes_key ON changes(key, api)"
 }

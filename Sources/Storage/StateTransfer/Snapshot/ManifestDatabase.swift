@@ -37,7 +37,7 @@ package struct CopyManifest: Equatable, Sendable {
 
 /// The format of every copy of the state: one SQLite file with the tables of the state database and a `CopyManifest`.
 enum ManifestDatabase {
-    private static let manifestSQL =
+    static let manifestSQL =
         """
         CREATE TABLE backup(
             only INTEGER PRIMARY KEY CHECK (only = 1), member_id TEXT NOT NULL, cluster_id TEXT NOT NULL,

@@ -30,7 +30,7 @@ extension Schema {
             throw .rejected("\(connection.path): schema number \(version) is not valid for this kind of file")
         }
         let expected: [SchemaObject]
-        if let known = latestSchemas[latest.number] {
+        if let known = latestSchemas[latest] {
             expected = known
         } else {
             expected = try buildReference(catalogue.filter { $0.number <= latest.number })
@@ -49,12 +49,12 @@ extension Schema {
 
     private static let migrationsTable = "table schema_migrations"
 
-    /// The latest schema of each file, keyed by its last migration number, and cached because every start needs it. An entry that
+    /// The latest schema of each file, keyed by its last migration, and cached because every start needs it. An entry that
     /// could not be built is absent; the caller then builds it again and gets the error.
-    private static let latestSchemas: [Int: [SchemaObject]] = {
-        var latestSchemas: [Int: [SchemaObject]] = [:]
+    private static let latestSchemas: [Migration: [SchemaObject]] = {
+        var latestSchemas: [Migration: [SchemaObject]] = [:]
         for catalogue in [log, state, history] {
-            if let last = catalogue.last { latestSchemas[last.number] = try? buildReference(catalogue) }
+            if let last = catalogue.last { latestSchemas[last] = try? buildReference(catalogue) }
         }
         return latestSchemas
     }()

@@ -3,18 +3,19 @@ import SQLite
 
 /// The embedded migrations of the Raft log, the state database and log segments, in the form that `Migrator` takes.
 package enum Schema {
-    package static let log = catalogue(Migrations.log)
-    package static let state = catalogue(Migrations.tree)
-    package static let history = catalogue(Migrations.history)
+    package static let log = catalogue(Migrations.log, applicationID: "etcL")
+    package static let state = catalogue(Migrations.tree, applicationID: "etcT")
+    package static let history = catalogue(Migrations.history, applicationID: "etcH")
 
-    private static func catalogue(_ files: [Migrations.File]) -> [Migration] {
-        files.map { Migration(number: $0.number, format: $0.format, title: $0.title, sql: $0.sql) }
+    private static func catalogue(_ files: [Migrations.File], applicationID letters: String) -> [Migration] {
+        let id = letters.utf8.reduce(Int32(0)) { $0 << 8 | Int32($1) }
+        return files.map { Migration(number: $0.number, format: $0.format, title: $0.title, sql: $0.sql, applicationID: id) }
     }
 
     /// The `FormatVersion` of a state database with this schema number; nil if the number is unknown.
     package static func format(ofState number: Int) -> Int? { state.first { $0.number == number }?.format }
 
-    /// Rejects a database whose schema number is outside of `catalogue`, without writing anything.
+    /// Rejects a database whose application ID or schema number is not in `catalogue`, without writing anything.
     ///
     /// Reading a WAL would change its `-shm` file, so only the main file is read. Whatever else is wrong with it is reported when it
     /// is opened.

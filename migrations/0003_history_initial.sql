@@ -42,7 +42,7 @@ CREATE TABLE log(
     value       BLOB NOT NULL
 ) STRICT;
 
--- One row for each changed key. Closing a segment adds the index changes_key(api, key).
+-- One row for each changed key. Closing a segment adds the index changes_key(key, api).
 CREATE TABLE changes(
     change              INTEGER PRIMARY KEY,  -- counts from 1 in each segment
     "index"             INTEGER NOT NULL,
@@ -74,8 +74,8 @@ SELECT change,
            THEN substr(options, options_start, options_length) END AS value
 FROM changes JOIN log USING ("index") WHERE created IS NOT NULL AND value_change IS NULL;
 
--- Views for the sqlite3 shell. Keys and values are shown as text; `raw_history` has their bytes.
-CREATE VIEW raw_history AS
+-- The view for the sqlite3 shell; see docs/sql.md.
+CREATE VIEW history AS
 SELECT changes."index",
        changes.revision,
        strftime('%Y-%m-%dT%H:%M:%S', time / 1000000000, 'unixepoch') || printf('.%09dZ', time % 1000000000) AS time,
@@ -84,18 +84,15 @@ SELECT changes."index",
            WHEN 1 THEN 'set' WHEN 2 THEN 'create' WHEN 3 THEN 'update' WHEN 4 THEN 'compareAndSwap' WHEN 5 THEN 'delete'
            WHEN 6 THEN 'compareAndDelete' WHEN 7 THEN 'expire' WHEN 8 THEN 'refresh' WHEN 9 THEN 'put' WHEN 10 THEN 'revoke'
            ELSE 'action ' || action END AS action,
-       key,
-       (SELECT value FROM stored_values AS stored WHERE stored.change = coalesce(changes.value_change, changes.change)) AS value,
-       coalesce(previous_value, (SELECT value FROM stored_values AS stored WHERE stored.change = changes.previous_change))
-           AS previous_value,
+       CAST(key AS TEXT) AS key,
+       CAST((SELECT value FROM stored_values AS stored WHERE stored.change = coalesce(changes.value_change, changes.change))
+           AS TEXT) AS value,
+       CAST(coalesce(previous_value, (SELECT value FROM stored_values AS stored WHERE stored.change = changes.previous_change))
+           AS TEXT) AS previous_value,
        -- `client` is "user@address" or "address"; a user name may contain "@".
        CASE WHEN client GLOB '?*@@' THEN substr(client, 1, length(client) - 2)
            WHEN client GLOB '?*@?*' THEN substr(client, 1, length(rtrim(client, replace(client, '@', ''))) - 1) END AS user,
        CASE WHEN client GLOB '*@' THEN '@'
-           ELSE substr(client, length(rtrim(client, replace(client, '@', ''))) + 1) END AS client
+           ELSE substr(client, length(rtrim(client, replace(client, '@', ''))) + 1) END AS client,
+       changes.key AS raw_key
 FROM changes JOIN log USING ("index");
-
-CREATE VIEW history AS
-SELECT "index", revision, time, api, action, CAST(key AS TEXT) AS key, CAST(value AS TEXT) AS value,
-       CAST(previous_value AS TEXT) AS previous_value, user, client
-FROM raw_history;

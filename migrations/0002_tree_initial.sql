@@ -54,7 +54,7 @@ CREATE INDEX nodes_expiration ON nodes(expiration) WHERE expiration IS NOT NULL;
 -- The latest v2 events, for watches with a waitIndex.
 CREATE TABLE events(
     "index"              INTEGER PRIMARY KEY,  -- the v2 index
-    action               INTEGER NOT NULL,     -- the view "history" has the names
+    action               INTEGER NOT NULL,     -- the view v2_events has the names
     path                 TEXT NOT NULL,
     dir                  INTEGER NOT NULL,
     value                TEXT NOT NULL,
@@ -81,7 +81,7 @@ CREATE TABLE event_only_values(
     "index" INTEGER PRIMARY KEY    -- a row of change_values whose node was deleted with its directory
 ) STRICT;
 
--- The v3 history: one row for each key that a revision changed.
+-- The v3 revisions: one row for each key that a revision changed.
 CREATE TABLE revisions(
     change   INTEGER PRIMARY KEY,  -- a sequence number; compaction leaves gaps
     revision INTEGER NOT NULL,     -- mod_revision
@@ -153,7 +153,8 @@ CREATE TABLE v2_roles(
     has_write INTEGER NOT NULL
 ) STRICT;
 
-CREATE TABLE v2_permissions(
+-- The quotes, here and in v3_role_permissions, match those of a table that a restore has renamed.
+CREATE TABLE "v2_role_permissions"(
     role     TEXT NOT NULL,
     type     TEXT NOT NULL,        -- read or write
     position INTEGER NOT NULL,
@@ -181,7 +182,7 @@ CREATE TABLE v3_user_roles(
 
 CREATE TABLE v3_roles(name TEXT PRIMARY KEY) STRICT;
 
-CREATE TABLE v3_permissions(
+CREATE TABLE "v3_role_permissions"(
     role      TEXT NOT NULL,
     position  INTEGER NOT NULL,
     type      TEXT NOT NULL,       -- read, write or readwrite
@@ -191,61 +192,67 @@ CREATE TABLE v3_permissions(
 ) STRICT, WITHOUT ROWID;
 
 -- The views for the sqlite3 shell; see docs/sql.md. Bytes that are not printable text appear as a literal, such as X'00FF'.
-CREATE VIEW keys AS
-SELECT parent || '/' || name AS path,
+CREATE VIEW v2_keys AS
+SELECT parent || '/' || name AS key,
        CASE WHEN value_index IS NULL THEN value
            ELSE (SELECT long.value FROM change_values AS long WHERE long."index" = value_index) END AS value,
        dir,
-       created,
-       modified,
-       CASE WHEN expiration IS NOT NULL
-           THEN (expiration - ttl_clock_offset - CAST(strftime('%s', 'now') AS INTEGER) * 1000000000 + 999999999) / 1000000000 END AS ttl,
+       created AS createdIndex,
+       modified AS modifiedIndex,
+       (expiration - ttl_clock_offset - CAST(strftime('%s', 'now') AS INTEGER) * 1000000000 + 999999999) / 1000000000 AS ttl,
        CASE WHEN expiration IS NOT NULL
            THEN strftime('%Y-%m-%dT%H:%M:%S', (expiration - ttl_clock_offset) / 1000000000, 'unixepoch')
-               || printf('.%09dZ', (expiration - ttl_clock_offset) % 1000000000) END AS expiration
-FROM nodes CROSS JOIN state;
+               || printf('.%09dZ', (expiration - ttl_clock_offset) % 1000000000) END AS expiration,
+       parent,
+       name
+FROM nodes CROSS JOIN state ON state.only = 1;
 
-CREATE VIEW history AS
-SELECT "index",
+CREATE VIEW v2_events AS
+SELECT "index" AS modifiedIndex,
        CASE action
            WHEN 1 THEN 'set' WHEN 2 THEN 'create' WHEN 3 THEN 'update' WHEN 4 THEN 'compareAndSwap'
            WHEN 5 THEN 'delete' WHEN 6 THEN 'compareAndDelete' WHEN 7 THEN 'expire' WHEN 8 THEN 'cluster'
            ELSE 'action ' || action END AS action,
-       path,
+       path AS key,
        CASE WHEN value_index IS NULL THEN value
            ELSE (SELECT long.value FROM change_values AS long WHERE long."index" = value_index) END AS value,
        dir,
        CASE WHEN previous_value_index IS NULL THEN previous_value
-           ELSE (SELECT long.value FROM change_values AS long WHERE long."index" = previous_value_index) END AS previous_value,
+           ELSE (SELECT long.value FROM change_values AS long WHERE long."index" = previous_value_index) END AS prevValue,
        strftime('%Y-%m-%dT%H:%M:%S', time / 1000000000, 'unixepoch')
            || printf('.%09dZ', time % 1000000000) AS time
 FROM events;
 
-CREATE VIEW rights AS
-SELECT v2_user_roles.user, v2_user_roles.role, v2_permissions.type AS act, v2_permissions.pattern
-FROM v2_user_roles LEFT JOIN v2_permissions ON v2_permissions.role = v2_user_roles.role
+CREATE VIEW v2_permissions AS
+SELECT user, role, type, pattern FROM v2_user_roles LEFT JOIN v2_role_permissions USING (role)
 UNION ALL
-SELECT '(guests)', 'guest', type, pattern FROM v2_permissions WHERE role = 'guest';
+SELECT '(guests)', role, type, pattern FROM v2_role_permissions WHERE role = 'guest';
 
 CREATE VIEW v3_keys AS
-SELECT CASE WHEN instr(newest.key, x'00') = 0 AND CAST(newest.key AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
+SELECT CASE WHEN instr(newest.key, x'00') = 0
+               AND CAST(newest.key AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
            THEN CAST(newest.key AS TEXT) ELSE quote(newest.key) END AS key,
-       CASE WHEN instr(revisions.value, x'00') = 0 AND CAST(revisions.value AS TEXT) NOT GLOB '*[' || char(1, 45, 8, 14, 45, 31, 127, 45, 159, 65533) || ']*'
+       CASE WHEN instr(revisions.value, x'00') = 0
+               AND CAST(revisions.value AS TEXT) NOT GLOB '*[' || char(1, 45, 8, 14, 45, 31, 127, 45, 159, 65533) || ']*'
            THEN CAST(revisions.value AS TEXT) ELSE quote(revisions.value) END AS value,
-       newest.created,
-       newest.revision AS modified,
+       newest.created AS create_revision,
+       newest.revision AS mod_revision,
        newest.version,
-       CASE WHEN newest.lease <> 0 THEN printf('%016x', newest.lease) END AS lease
+       CASE WHEN newest.lease <> 0 THEN printf('%016x', newest.lease) END AS lease,
+       newest.key AS raw_key
 FROM newest LEFT JOIN revisions ON revisions.change = newest.change;
 
-CREATE VIEW v3_history AS
+CREATE VIEW v3_revisions AS
 SELECT revision,
-       CASE version WHEN 0 THEN 'delete' ELSE 'put' END AS action,
-       CASE WHEN instr(key, x'00') = 0 AND CAST(key AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
+       CASE version WHEN 0 THEN 'DELETE' ELSE 'PUT' END AS type,
+       CASE WHEN instr(key, x'00') = 0
+               AND CAST(key AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
            THEN CAST(key AS TEXT) ELSE quote(key) END AS key,
        CASE WHEN version = 0 THEN NULL
-           WHEN instr(value, x'00') = 0 AND CAST(value AS TEXT) NOT GLOB '*[' || char(1, 45, 8, 14, 45, 31, 127, 45, 159, 65533) || ']*'
+           WHEN instr(value, x'00') = 0
+               AND CAST(value AS TEXT) NOT GLOB '*[' || char(1, 45, 8, 14, 45, 31, 127, 45, 159, 65533) || ']*'
            THEN CAST(value AS TEXT) ELSE quote(value) END AS value,
+       created AS create_revision,
        version,
        CASE WHEN lease <> 0 THEN printf('%016x', lease) END AS lease,
        strftime('%Y-%m-%dT%H:%M:%S', time / 1000000000, 'unixepoch')
@@ -254,24 +261,27 @@ SELECT revision,
 FROM revisions;
 
 CREATE VIEW v3_leases AS
-SELECT printf('%016x', id) AS lease,
-       ttl AS seconds,
+SELECT printf('%016x', id) AS id,
+       ttl,
        (SELECT count(*) FROM newest WHERE newest.lease = leases.id AND newest.lease <> 0) AS keys
 FROM leases;
 
 CREATE VIEW v3_compaction AS
-SELECT revision, compacted, purged_revision AS removed FROM state;
+SELECT revision, compacted AS compact_revision, purged_revision FROM state;
 
-CREATE VIEW v3_rights AS
+CREATE VIEW v3_permissions AS
 SELECT user,
-       v3_user_roles.role,
-       type AS act,
-       CASE WHEN instr(key, x'00') = 0 AND CAST(key AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
+       role,
+       type,
+       CASE WHEN key IS NULL THEN NULL
+           WHEN instr(key, x'00') = 0
+               AND CAST(key AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
            THEN CAST(key AS TEXT) ELSE quote(key) END AS key,
-       CASE range_end WHEN x'' THEN 'alone' WHEN x'00' THEN 'and all behind it' ELSE 'to before' END AS extent,
-       CASE WHEN length(range_end) > 0 AND range_end <> x'00' THEN CASE WHEN instr(range_end, x'00') = 0 AND CAST(range_end AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
-           THEN CAST(range_end AS TEXT) ELSE quote(range_end) END END AS until
+       CASE WHEN range_end IS NULL THEN NULL
+           WHEN instr(range_end, x'00') = 0
+               AND CAST(range_end AS TEXT) NOT GLOB '*[' || char(1, 45, 31, 127, 45, 159, 65533) || ']*'
+           THEN CAST(range_end AS TEXT) ELSE quote(range_end) END AS range_end
 FROM v3_user_roles LEFT JOIN (
-    SELECT * FROM v3_permissions WHERE role <> 'root'
-    UNION ALL SELECT 'root', 0, 'readwrite', x'', x'00'
-) AS grants ON grants.role = v3_user_roles.role;
+    SELECT role, type, key, range_end FROM v3_role_permissions WHERE role <> 'root'
+    UNION ALL SELECT 'root', 'readwrite', x'', x'00'
+) USING (role);

@@ -86,7 +86,7 @@ SELECT "index",
                ELSE 'operation ' || operation END
            WHEN 6 THEN 'step'
            ELSE '' END AS operation,
-       path,
+       path AS key,
        value,
        strftime('%Y-%m-%dT%H:%M:%S', time / 1000000000, 'unixepoch')
            || printf('.%09dZ', time % 1000000000) AS time,

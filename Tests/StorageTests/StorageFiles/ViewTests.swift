@@ -1,0 +1,46 @@
+import SQLite
+import StateStore
+import StorageFiles
+import TestSupport
+import Testing
+
+@Suite("The SQL views")
+struct ViewTests {
+    private func makeDatabase(_ catalogue: [Migration]) throws -> Connection {
+        let connection = try Connection(":memory:", as: .scratch)
+        _ = try Migrator.migrate(connection, catalogue, upTo: .max)
+        return connection
+    }
+
+    /// `tools/test-sqlite-versions` repeats this with the oldest and the newest SQLite.
+    @Test func documentedLookupsUseAnIndex() throws {
+        let guide = String(decoding: try Files.read(Golden.root + "/../../docs/sql.md"), as: UTF8.self)
+        let queries = guide.split(separator: "\n").filter { $0.hasPrefix("select ") }
+        #expect(queries.count == 5)
+        let state = try makeDatabase(Schema.state)
+        let segment = try makeDatabase(Schema.history)
+        try segment.execute(SegmentWriter.keyIndexSQL)
+        for query in queries {
+            var steps: [String] = []
+            let database = query.contains(" from history ") ? segment : state
+            try database.forEachRow("EXPLAIN QUERY PLAN \(query.dropLast())") { steps.append($0.text(3)) }
+            #expect(steps.contains { $0.hasPrefix("SEARCH") } && !steps.contains { $0.hasPrefix("SCAN") }, "\(query): \(steps)")
+        }
+    }
+
+    @Test func everyViewOfTheStateNamesItsAPI() throws {
+        let views = try SchemaObject.all(in: makeDatabase(Schema.state)).filter { $0.type == "view" }.map(\.name)
+        #expect(!views.isEmpty && views.allSatisfy { $0.hasPrefix("v2_") || $0.hasPrefix("v3_") }, "\(views)")
+    }
+
+    @Test func eachKindOfFileIsRejectedAsAnyOther() throws {
+        let catalogues = [Schema.log, Schema.state, Schema.history]
+        for written in catalogues {
+            let file = try makeDatabase(written)
+            for expected in catalogues where expected != written {
+                let error = #expect(throws: (any Error).self) { try Migrator.requireKnown(file, expected) }
+                #expect(error.map { "\($0)".contains("unknown format") } == true)
+            }
+        }
+    }
+}
