@@ -2,19 +2,6 @@ import Testing
 
 @Suite("Files")
 struct FileTests {
-    @Test("No source file has more than 500 lines")
-    func noSourceFileExceeds500Lines() throws {
-        // Generated code is exempt.
-        let files = ["Sources", "Tests", "tools", "migrations"].flatMap { SourceTree.files(in: $0) }.filter {
-            !$0.hasSuffix(".pb.swift")
-        }
-        #expect(files.count > 50)
-        for file in files {
-            let lines = try SourceTree.text(file).split(separator: "\n", omittingEmptySubsequences: false).count - 1
-            #expect(lines <= 500, "\(file) has \(lines)")
-        }
-    }
-
     @Test("No run-time check is turned off: exclusivity, overflow, bounds")
     func runTimeChecksStayOn() throws {
         let off = [

@@ -2,7 +2,7 @@ import Testing
 
 /// The allowed imports (docs/architecture/overview.md). A new import is a design decision: change the table with it.
 private enum Boundaries {
-    static let system: Set<String> = ["Glibc", "Musl", "Synchronization"]
+    static let system: Set<String> = ["Glibc", "Synchronization"]
     static let network: Set<String> = ["NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging"]
 
     /// The modules that own the files of a member.

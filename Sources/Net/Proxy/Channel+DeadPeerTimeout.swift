@@ -1,10 +1,5 @@
+import Glibc
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 extension Channel {
     /// Closes a TCP connection whose peer has not acknowledged or accepted data for `seconds`, instead of after the system's

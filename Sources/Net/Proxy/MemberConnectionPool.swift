@@ -1,13 +1,8 @@
+import Glibc
 import HTTPTransport
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// A bounded pool of connections to the members. Confined to the proxy's event loop.
 final class MemberConnectionPool {

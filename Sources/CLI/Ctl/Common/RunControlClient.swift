@@ -1,12 +1,7 @@
+import Glibc
 import HTTPTransport
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// Runs one command line of etclitectl or etcdutl on the process's standard streams.
 ///

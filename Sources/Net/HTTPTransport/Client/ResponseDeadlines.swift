@@ -1,14 +1,9 @@
+import Glibc
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOTLS
 import TLS
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// Enforces the deadlines of a response and converts every failure into one `HTTPClientError`: a timeout, an early close, a
 /// broken connection or invalid HTTP. It follows the decoder in the pipeline, so the reader receives its error.

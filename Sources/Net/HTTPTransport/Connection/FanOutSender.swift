@@ -1,13 +1,8 @@
 import Background
+import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// Sends one chunk each to many sockets. Most of the cost of a watch event is the kernel's work per packet, so for a large
 /// fan-out a second thread shares the writes. The event loop does its part and then blocks until that thread has finished.

@@ -1,11 +1,6 @@
+import Glibc
 import NIOCore
 import NIOPosix
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 extension Listener {
     func bindChannel(to address: Address, _ security: PortSecurity) -> EventLoopFuture<any Channel> {

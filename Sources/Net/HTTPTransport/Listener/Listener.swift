@@ -1,14 +1,9 @@
 import Background
+import Glibc
 import GoCompat
 import NIOCore
 import NIOPosix
 import TLS
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// Accepts client connections on any number of addresses and enforces their limits and deadlines.
 ///

@@ -1,8 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
+import Glibc
 
 /// Character classes of HTTP syntax (RFC 9110 §5.6).
 package enum Token {

@@ -1,8 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
+import Glibc
 
 /// Resource usage of this process, from `/proc` and `getrusage`. A value that cannot be read is zero.
 struct ProcessMetrics {

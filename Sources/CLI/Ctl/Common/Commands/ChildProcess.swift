@@ -1,10 +1,5 @@
+import Glibc
 import Subprocess
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// Runs the programs of the watch and lock commands, and reports failures with the error texts of Go's `os/exec`.
 ///

@@ -1,12 +1,7 @@
+import Glibc
 import GoCompat
 import Presentation
 import Recovery
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// The standard streams of a command. Tests substitute closures that collect the output.
 package struct Console: Sendable {

@@ -1,10 +1,5 @@
+import Glibc
 import Presentation
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// Controls tables and colours in terminal output.
 ///

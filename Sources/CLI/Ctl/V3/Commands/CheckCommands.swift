@@ -1,15 +1,10 @@
 import EtcdProto
 import FoundationEssentials
+import Glibc
 import GoCompat
 import HTTPTransport
 import SwiftProtobuf
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// The `check` commands, which measure the cluster's performance and memory use.
 extension V3 {

@@ -1,14 +1,9 @@
 import Discovery
 import EtcdFormats
 import EtcdProto
+import Glibc
 import GoCompat
 import Recovery
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// The `snapshot` commands. A snapshot of etclite is an SQLite backup file; a snapshot of etcd is a bbolt file.
 extension V3 {
