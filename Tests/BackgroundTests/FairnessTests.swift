@@ -5,6 +5,19 @@ import Testing
 
 @Suite("Fair queues, semaphores and pools")
 struct FairnessTests {
+    @Test func workQueueMayChangeWhileItIsDrained() {
+        let queue = WorkQueue<Int>()
+        for number in 1...4 { queue.append(number) }
+        var drained: [Int] = []
+        while let number = queue.popFirst() {
+            drained.append(number)
+            if number == 1 { queue.append(5) }
+            if number == 2 { queue.prepend(6) }
+            if number == 6 { queue.removeAll(where: { $0 == 4 }) }
+        }
+        #expect(drained == [1, 2, 6, 3, 5])
+    }
+
     /// Removing more than half of the elements also compacts the queue.
     @Test(arguments: [[], ["a1"], ["a2", "b1"], ["a2", "a3", "b1", "c1"]])
     func callersTakeTurnsWithoutRemovedElements(removed: [String]) {

@@ -35,16 +35,12 @@ extension GRPCConnection {
 
     fileprivate func takeTurn() {
         isWaitingForTurn = false
-        while !isClosing, server.turnAllowance > 0, let call = nextWaitingCall() {
+        while !isClosing, server.turnAllowance > 0, let call = waitingCalls.popFirst() {
             call.isWaitingForTurn = false
             if !call.isClosed { resumeInput(of: call) }
         }
         if !isClosing, !waitingCalls.isEmpty { awaitTurn() }
     }
-
-    /// See `GRPCServer.nextWaitingConnection`.
-    @inline(never)
-    private func nextWaitingCall() -> GRPCCall? { waitingCalls.popFirst() }
 }
 
 extension GRPCServer {
@@ -57,11 +53,6 @@ extension GRPCServer {
 
     private func runTurn() {
         turnAllowance = GRPCLimits.inputBytesPerTurn
-        while let connection = nextWaitingConnection() { connection.takeTurn() }
+        while turnAllowance > 0, let connection = waitingConnections.popFirst() { connection.takeTurn() }
     }
-
-    /// Not inlined, because Swift 6.3's optimizer would hold the access to the queue for the whole loop of the caller. A connection
-    /// that requeues itself would then end the process with an exclusivity violation.
-    @inline(never)
-    private func nextWaitingConnection() -> GRPCConnection? { turnAllowance > 0 ? waitingConnections.popFirst() : nil }
 }

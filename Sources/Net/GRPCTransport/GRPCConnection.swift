@@ -1,3 +1,4 @@
+import Fairness
 import HTTPTransport
 import NIOCore
 
@@ -27,7 +28,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// Bytes received since the last WINDOW_UPDATE for the connection.
     var receivedBytes = 0
     /// The calls that wait for a turn, and whether this connection is in the server's `waitingConnections`.
-    var waitingCalls = CircularBuffer<GRPCCall>()
+    let waitingCalls = WorkQueue<GRPCCall>()
     var isWaitingForTurn = false
     /// The rest of `GRPCLimits.freeMessagesPerRead`.
     var freeMessages = GRPCLimits.freeMessagesPerRead
@@ -63,7 +64,7 @@ final class GRPCConnection: ChannelDuplexHandler {
     /// The last write, if it has filled the socket.
     private var blockedBytes = 0 { didSet { server.blockedBytes += blockedBytes - oldValue } }
     /// Calls with unsent bytes and an open window.
-    var sendableCalls = CircularBuffer<GRPCCall>()
+    let sendableCalls = WorkQueue<GRPCCall>()
     /// Calls that have become writable and have not been notified yet.
     var newlyWritable: [GRPCCall] = []
     /// Whether the server is serving and the channel is writable.
@@ -353,8 +354,8 @@ final class GRPCConnection: ChannelDuplexHandler {
 
     /// A cancelled call is no longer charged, but a queue that the client keeps blocked would retain it and its headers.
     private func releaseCancelledCalls() {
-        if sendableCalls.contains(where: \.isClosed) { sendableCalls.removeAll(where: \.isClosed) }
-        if waitingCalls.contains(where: \.isClosed) { waitingCalls.removeAll(where: \.isClosed) }
+        sendableCalls.removeAll(where: \.isClosed)
+        waitingCalls.removeAll(where: \.isClosed)
     }
 
     /// Detects a hung client with PINGs. Its kernel keeps TCP alive, so it would otherwise keep its connection, watches and

@@ -1,3 +1,4 @@
+import Fairness
 import HTTPTransport
 import NIOCore
 
@@ -23,7 +24,7 @@ package final class GRPCServer {
     private(set) var second = 0
     /// The rest of `GRPCLimits.inputBytesPerTurn`, and the connections that wait for a later turn.
     var turnAllowance = GRPCLimits.inputBytesPerTurn
-    var waitingConnections = CircularBuffer<GRPCConnection>()
+    let waitingConnections = WorkQueue<GRPCConnection>()
     private var connections: [ObjectIdentifier: GRPCConnection] = [:]
     private var isDraining = false
     private var timer: RepeatedTask?

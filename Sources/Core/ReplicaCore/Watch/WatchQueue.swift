@@ -1,4 +1,5 @@
 import DequeModule
+import Fairness
 
 /// Runs the jobs of watches in order, in slices between which the event loop serves Raft.
 ///
@@ -8,8 +9,8 @@ final class WatchQueue: ReplicaComponent {
     let context: ReplicaContext
     /// The nanoseconds for which the running job has waited.
     private(set) var delay: Int64 = 0
-    private var jobs = Deque<(body: () -> Void, bytes: Int, submittedAt: Int64)>()
-    private var steps = Deque<() -> Bool>()
+    private let jobs = WorkQueue<(body: () -> Void, bytes: Int, submittedAt: Int64)>()
+    private let steps = WorkQueue<() -> Bool>()
     private var queuedBytes = 0
     private var slice: (start: Int64, cost: Int) = (0, 0)
     private var isRunning = false
@@ -50,7 +51,10 @@ final class WatchQueue: ReplicaComponent {
     func charge(_ cost: Int) { slice.cost += cost }
 
     /// Jobs refer to the queue's owner, so a replica that is dropped between two slices must discard them.
-    func discard() { (jobs, steps) = ([], []) }
+    func discard() {
+        jobs.removeAll()
+        steps.removeAll()
+    }
 
     private func runAfterUpdate() {
         isRunning = true
@@ -62,7 +66,7 @@ final class WatchQueue: ReplicaComponent {
         while slice.cost < context.configuration.watchSliceCost {
             slice.cost += 1
             if let step = steps.first {
-                if !step() { steps.removeFirst() }
+                if !step() { steps.popFirst() }
             } else {
                 guard let job = jobs.popFirst() else { return }
                 queuedBytes -= job.bytes

@@ -1,3 +1,4 @@
+import Fairness
 import HTTPTransport
 import NIOCore
 
@@ -22,7 +23,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
     private var hasSentHead = false
     private var bodyBytes = 0
     /// The promises of unsent writes, each with the value of `bodyBytes` after its write.
-    private var promises = CircularBuffer<(end: Int, promise: EventLoopPromise<Void>)>()
+    private let promises = WorkQueue<(end: Int, promise: EventLoopPromise<Void>)>()
     private let closePromise: EventLoopPromise<Void>
 
     init(_ call: GRPCCall, _ request: PlainRequest) {
@@ -65,7 +66,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
     /// Completes the writes that flow control has let through.
     func reportProgress() {
         while let call, !call.isClosed, let first = promises.first, first.end <= bodyBytes - call.unsentBytes {
-            promises.removeFirst()
+            promises.popFirst()
             first.promise.succeed()
         }
         guard let call, !call.isClosed, !isWritable, call.unsentBytes == 0 else { return }

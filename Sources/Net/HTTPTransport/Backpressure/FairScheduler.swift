@@ -1,3 +1,4 @@
+import Fairness
 import NIOCore
 
 /// Round-robin scheduling of connections with many pipelined requests.
@@ -8,7 +9,7 @@ import NIOCore
 /// Confined to the event loop.
 final class FairScheduler {
     private let loop: any EventLoop
-    private var waiting = CircularBuffer<HTTPConnection>()
+    private let waiting = WorkQueue<HTTPConnection>()
     private var isScheduled = false
 
     /// The time one connection may run before it yields.

@@ -1,3 +1,4 @@
+import Fairness
 import NIOCore
 
 /// Queues outbound plaintext in front of the TLS handler. Confined to the event loop.
@@ -9,7 +10,7 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    private var queue: CircularBuffer<(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)> = []
+    private let queue = WorkQueue<(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)>()
     /// The number of queued writes that have been flushed and may be sent.
     private var flushedCount = 0
     /// Bytes that have not been passed to the TLS handler yet.
@@ -101,8 +102,7 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
     }
 
     private func failQueuedWrites() {
-        let dropped = queue
-        queue = []
+        let dropped = queue.removeAll()
         (flushedCount, queuedBytes) = (0, 0)
         for entry in dropped { entry.promise?.fail(ChannelError.ioOnClosedChannel) }
     }

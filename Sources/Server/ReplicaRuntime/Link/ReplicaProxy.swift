@@ -1,5 +1,5 @@
 import Auth
-import DequeModule
+import Fairness
 import MVCC
 import NIOCore
 import ReplicaCore
@@ -28,7 +28,7 @@ package final class ReplicaProxy {
     private var isViewInUse = false
     /// The rest of a batch of replies.
     private var delivery: Delivery?
-    private var bulkWork = Deque<() -> Void>()
+    private let bulkWork = WorkQueue<() -> Void>()
     /// Those of the batch that is being delivered. Bulk work keeps them, because it may hold the batch's results.
     private var receipts: [LoopMailbox.Receipt] = []
     /// The end of the last slice, if that left work.

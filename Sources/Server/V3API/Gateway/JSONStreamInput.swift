@@ -1,4 +1,5 @@
 import APICommon
+import Fairness
 import HTTPTransport
 import NIOCore
 
@@ -8,7 +9,7 @@ final class JSONStreamInput {
     private let decoder: JSONRequestDecoder
     private let stream: JSONStream
     /// WebSocket messages, or the rest of a POST body, that are not decoded yet.
-    private var texts = CircularBuffer<ByteBuffer>()
+    private let texts = WorkQueue<ByteBuffer>()
     private var messages: ArraySlice<ByteBuffer> = []
     /// The charge for `messages`, whose storage is freed only as a whole.
     private var messageBytes = 0
