@@ -193,7 +193,7 @@ struct AccessMatrixTests {
         for setting in Setting.all {
             let replica = FakeReplica()
             let services = V3Services(
-                ServiceContext(replica, limits: V3Limits(), policy: setting.policy, hasher: hasher, loop: loop))
+                ServiceContext(replica, settings: V3Settings(), policy: setting.policy, hasher: hasher, loop: loop))
             func admitted(to method: V3Method, _ message: ByteBuffer) -> [Caller] {
                 Caller.allCases.filter { caller in
                     setting.install(in: replica)

@@ -9,7 +9,7 @@ import V2Store
 /// An in-memory replica: the real v2 store over a memory table, applied synchronously, with history and watchers.
 ///
 /// Confined to its event loop, like the real one.
-final class FakeReplica: V2Backend {
+final class FakeReplica: ReplicaBackend {
     private struct Listing: Hashable {
         let path: TreePath
         let isRecursive: Bool

@@ -19,7 +19,7 @@ package struct ClientAPIConfiguration: Sendable {
     package var isJSONEnabled = true
     /// The etcd version that `/version` reports.
     package var serverVersion = "3.4.23"
-    package var v3 = V3Limits()
+    package var v3 = V3Settings()
     /// The etclite version, for `/metrics`.
     package var productVersion = "0.0.0"
     /// The time that a request may wait for the member to become ready; the same as the timeout of a write.

@@ -8,7 +8,7 @@ import ReplicaRuntime
 
 /// Serves `/v2/auth`: users, roles and the authentication switch.
 package final class AuthEndpoint {
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     private let clusterID: ClusterIDField
     private let authenticator: Authenticator
     private let loop: any EventLoop
@@ -18,7 +18,7 @@ package final class AuthEndpoint {
     private let lists = (users: SharedResult<ByteBuffer>(), roles: SharedResult<ByteBuffer>())
 
     package init(
-        replica: any V2Backend, clusterID: ClusterIDField, authenticator: Authenticator, loop: any EventLoop,
+        replica: any ReplicaBackend, clusterID: ClusterIDField, authenticator: Authenticator, loop: any EventLoop,
         budget: @escaping () -> MemoryBudget
     ) {
         (self.replica, self.clusterID, self.authenticator) = (replica, clusterID, authenticator)

@@ -9,7 +9,7 @@ import V2Store
 
 /// Serves `/v2/keys`: parses a request into an operation, runs it on the replica, and encodes the response.
 package final class KeysEndpoint {
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     private let metrics: RequestMetrics
     private let machines: MachinesEndpoint
     /// Bodies are encoded here and then copied after the headers, so a typical response does not allocate.
@@ -26,7 +26,7 @@ package final class KeysEndpoint {
     private static let maxScratchBytes = 64 << 10
 
     package init(
-        replica: any V2Backend, metrics: RequestMetrics, machines: MachinesEndpoint, clusterID: ClusterIDField,
+        replica: any ReplicaBackend, metrics: RequestMetrics, machines: MachinesEndpoint, clusterID: ClusterIDField,
         authenticator: Authenticator, watches: WatchGuard, policy: AccessPolicy, traffic: TrafficMonitor
     ) {
         self.replica = replica

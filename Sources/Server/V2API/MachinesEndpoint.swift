@@ -9,9 +9,9 @@ import V2Store
 package final class MachinesEndpoint {
     private static let directory = TreePath("/_etcd/machines")
 
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
 
-    package init(replica: any V2Backend) { self.replica = replica }
+    package init(replica: any ReplicaBackend) { self.replica = replica }
 
     /// `/v2/machines`: client URLs of all members, sorted.
     package func respondWithClientURLs(on exchange: HTTPExchange) {

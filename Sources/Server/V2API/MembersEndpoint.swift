@@ -7,10 +7,10 @@ import ReplicaRuntime
 
 /// Serves `/v2/members`: lists, adds, updates and removes members.
 package final class MembersEndpoint {
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     private let clusterID: ClusterIDField
 
-    package init(replica: any V2Backend, clusterID: ClusterIDField) {
+    package init(replica: any ReplicaBackend, clusterID: ClusterIDField) {
         self.replica = replica
         self.clusterID = clusterID
     }

@@ -57,7 +57,7 @@ package final class RequestMetrics {
 
     package static let bucketCount = 13
     /// Nil until the member serves clients.
-    package var slowRequests: (log: SlowRequestLog, replica: any V2Backend)?
+    package var slowRequests: (log: SlowRequestLog, replica: any ReplicaBackend)?
 
     package private(set) var byMethod = [MethodMetrics](repeating: MethodMetrics(), count: Method.allCases.count)
 

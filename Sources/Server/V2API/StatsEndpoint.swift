@@ -6,9 +6,9 @@ import ReplicaRuntime
 
 /// Serves `/v2/stats/...`. Each response is one line of JSON without a newline.
 package final class StatsEndpoint {
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
 
-    package init(replica: any V2Backend) { self.replica = replica }
+    package init(replica: any ReplicaBackend) { self.replica = replica }
 
     package func respondWithSelfStats(on exchange: HTTPExchange) {
         replica.refreshStatistics { [self] in writeSelfStats(on: exchange) }

@@ -12,7 +12,7 @@ import V2Store
 /// leaves unread, and closes the connection beyond that.
 final class WatchResponder: WatchSink, GuardedCall {
     private let exchange: HTTPExchange
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     private let isStream: Bool
     private let waitIndex: UInt64
     private let clusterID: ClusterIDField
@@ -29,7 +29,7 @@ final class WatchResponder: WatchSink, GuardedCall {
     private var isStarted: Bool { startIndex != nil }
 
     init(
-        _ exchange: HTTPExchange, replica: any V2Backend, isStream: Bool, waitIndex: UInt64,
+        _ exchange: HTTPExchange, replica: any ReplicaBackend, isStream: Bool, waitIndex: UInt64,
         clusterID: ClusterIDField, guardedBy watches: WatchGuard, _ permission: WatchPermission, policy: AccessPolicy
     ) {
         self.exchange = exchange

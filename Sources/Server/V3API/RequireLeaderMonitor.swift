@@ -11,7 +11,7 @@ final class RequireLeaderMonitor {
         let end: () -> Void
     }
 
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     private let loop: any EventLoop
     private var streams: [Stream] = []
     private var secondsWithoutLeader = 0
@@ -22,7 +22,7 @@ final class RequireLeaderMonitor {
         max(1, Int(clamping: (3 * replica.status.electionTimeoutMilliseconds + 999) / 1000))
     }
 
-    init(replica: any V2Backend, loop: any EventLoop) {
+    init(replica: any ReplicaBackend, loop: any EventLoop) {
         self.replica = replica
         self.loop = loop
     }

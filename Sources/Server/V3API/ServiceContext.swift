@@ -8,7 +8,7 @@ import ReplicaRuntime
 
 /// The state that all v3 services share. Confined to the event loop.
 package final class ServiceContext {
-    package let replica: any V2Backend
+    package let replica: any ReplicaBackend
     package let kv: any KVBackend
     package let cluster: any MaintenanceBackend
     package let authorizer: V3Authorizer
@@ -17,7 +17,7 @@ package final class ServiceContext {
     let lockWrites = RequestWindow(permits: 4)
     let leaseAuthorizer: LeaseAuthorizer
     let events = EventEncodings()
-    package let limits: V3Limits
+    package let settings: V3Settings
     package let shared: SharedClientState
     package let traffic: TrafficMonitor
     package let metrics: V3Metrics
@@ -27,19 +27,19 @@ package final class ServiceContext {
 
     /// - Parameter hasher: Shared by both APIs, so that only one password is hashed at a time.
     package init(
-        _ backend: any V3Replica, limits: V3Limits, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher,
+        _ backend: any V3Replica, settings: V3Settings, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher,
         loop: any EventLoop
     ) {
         replica = backend
         kv = backend
         cluster = backend
         (shared, traffic) = (hasher.shared, hasher.shared.traffic)
-        let jwt = limits.jwtProvider.map { JWTWorker($0, loop: loop, permits: hasher.shared.tokens) }
+        let jwt = settings.jwtProvider.map { JWTWorker($0, loop: loop, permits: hasher.shared.tokens) }
         authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: jwt, policy: policy)
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)
-        self.limits = limits
-        metrics = V3Metrics(slowRequests: SlowRequestLog(limits.slowRequests, shared: shared, write: limits.logSlowRequest))
+        self.settings = settings
+        metrics = V3Metrics(slowRequests: SlowRequestLog(settings.slowRequests, shared: shared, write: settings.logSlowRequest))
         budget = MemoryBudget()
         self.loop = loop
     }
@@ -61,7 +61,7 @@ package final class ServiceContext {
     /// A header with the current revision.
     var header: V3Header { header(kv.revisions.current) }
 
-    package var version: ReportedVersion { ReportedVersion(server: limits.serverVersion, agreed: replica.status.clusterVersion) }
+    package var version: ReportedVersion { ReportedVersion(server: settings.serverVersion, agreed: replica.status.clusterVersion) }
 
     /// The error for a call that requires a leader, if this member knows none. etcd's clients give up on "no leader", so a member
     /// that is out of service sends them on instead.
@@ -109,7 +109,7 @@ package final class ServiceContext {
 }
 
 /// The operator's settings for the v3 API.
-package struct V3Limits: Sendable {
+package struct V3Settings: Sendable {
     /// The maximum size of a write request (`--max-request-bytes`).
     package var maxRequestBytes = 3 << 19
     /// The maximum number of operations in each list of a transaction (`--max-txn-ops`).

@@ -211,7 +211,7 @@ package final class V3Services {
     ) {
         let path = "/\(package).\(name)"
         let metrics: CallMetrics
-        let recordsLatency = context.limits.recordsLatency
+        let recordsLatency = context.settings.recordsLatency
         var handler = MethodGuard(context: context, rule: rule, usesMaintenanceErrors: Self.untranslated.contains(name)).guarding(
             handler)
         switch handler {

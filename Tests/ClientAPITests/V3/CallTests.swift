@@ -22,7 +22,7 @@ struct CallTests {
 
     init() {
         let loop = MultiThreadedEventLoopGroup.currentEventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
-        services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
     }
 
     private func put(_ key: String, _ value: String = "v", lease: Int64 = 0) {
@@ -213,7 +213,7 @@ struct CallTests {
 
     @Test func cancelledDefragmentationsDoNotPileUp() throws {
         let loop = EmbeddedEventLoop()
-        let services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         let method = "/etcdserverpb.Maintenance/Defragment"
         guard case .unary(let call)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         replica.store.heldReclaims = []
@@ -368,7 +368,7 @@ struct CallTests {
         for number in 100..<400 { put("k\(number)") }
         let responseStream = CollectingResponseStream()
         let loop = EmbeddedEventLoop()
-        let services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         let call = RangeStreamCall(services.context, V3Caller(address: []), responseStream)
         var request = Etcdserverpb_RangeRequest()
         (request.key, request.rangeEnd) = (Data("k".utf8), Data("l".utf8))
@@ -390,7 +390,7 @@ struct CallTests {
     @Test("Large responses wait for memory in order, skipping cancelled calls; small ones are built at once")
     func largeRangesQueueForMemoryAndSmallOnesDoNot() throws {
         let loop = EmbeddedEventLoop()
-        let services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         guard case .unary(let range)? = services.methods["/etcdserverpb.KV/Range"]?.handler else {
             throw V3Error.unknownMethod("Range")
         }

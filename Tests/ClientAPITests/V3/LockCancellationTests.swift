@@ -18,7 +18,7 @@ struct LockCancellationTests {
 
     init() {
         let loop = MultiThreadedEventLoopGroup.currentEventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
-        services = V3Services(ServiceContext(replica, limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+        services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         for lease: Int64 in [1, 2] { _ = replica.store.apply(.grant(lease: lease, seconds: 600)) }
     }
 

@@ -13,7 +13,7 @@ struct RouteFloodTests {
     private var routes: [String] {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let services = V3Services(
-            ServiceContext(FakeReplica(), limits: V3Limits(), hasher: PasswordHasher(loop: loop), loop: loop))
+            ServiceContext(FakeReplica(), settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         var routes = RouteTable.rows.flatMap { row in row.methods.map { "\($0) \(String(decoding: row.path, as: UTF8.self))" } }
         for method in services.methods.values {
             let name = method.name.split(separator: "/").last ?? ""

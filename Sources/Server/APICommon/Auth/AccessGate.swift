@@ -3,7 +3,7 @@ import ReplicaCore
 import ReplicaRuntime
 
 /// The replica interfaces that the v3 services need.
-package typealias V3Replica = V2Backend & KVBackend & MaintenanceBackend & AuthBackend
+package typealias V3Replica = ReplicaBackend & KVBackend & MaintenanceBackend & AuthBackend
 
 /// Authenticates a request of either API and applies `AccessPolicy` to it before its handler runs.
 /// Confined to the event loop.

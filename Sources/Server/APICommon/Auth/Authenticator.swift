@@ -26,13 +26,13 @@ package final class Authenticator {
         }
     }
 
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     package let passwords: CredentialCache
 
     /// The longest header value that is cached per connection.
     private static let maxCachedFieldBytes = 512
 
-    init(replica: any V2Backend, hasher: PasswordHasher) {
+    init(replica: any ReplicaBackend, hasher: PasswordHasher) {
         self.replica = replica
         passwords = CredentialCache(hasher) { [replica] in replica.authStore.user($0)?.password }
     }

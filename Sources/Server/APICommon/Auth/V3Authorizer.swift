@@ -22,7 +22,7 @@ package enum RequiredPermission {
 /// that a denied request fails at once and costs nothing. A read is checked again when its result is ready, and a write when its
 /// log entry is applied.
 package final class V3Authorizer {
-    package let backend: any AuthBackend & V2Backend
+    package let backend: any AuthBackend & ReplicaBackend
     package let policy: AccessPolicy
     private let kv: any KVBackend
     package let passwords: CredentialCache
@@ -31,7 +31,7 @@ package final class V3Authorizer {
     package let watchGuard: WatchGuard
 
     package init(
-        _ backend: any AuthBackend & V2Backend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTWorker?,
+        _ backend: any AuthBackend & ReplicaBackend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTWorker?,
         policy: AccessPolicy = AccessPolicy()
     ) {
         self.policy = policy

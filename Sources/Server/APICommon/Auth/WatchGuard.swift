@@ -10,13 +10,13 @@ package protocol GuardedCall: AnyObject {
 
 /// The open watches of one event loop, whose permissions are checked again when users or roles change.
 package final class WatchGuard {
-    private let backend: any V2Backend
+    private let backend: any ReplicaBackend
     private var calls: [ObjectIdentifier: any GuardedCall] = [:]
     private var unchecked: [any GuardedCall] = []
 
     private static let watchesPerSlice = 100
 
-    init(_ backend: any V2Backend) { self.backend = backend }
+    init(_ backend: any ReplicaBackend) { self.backend = backend }
 
     package func add(_ call: any GuardedCall) { calls[ObjectIdentifier(call)] = call }
     package func remove(_ call: any GuardedCall) { calls[ObjectIdentifier(call)] = nil }

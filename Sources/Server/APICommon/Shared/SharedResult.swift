@@ -12,7 +12,7 @@ package final class SharedResult<Value> {
 
     /// - Parameter compute: Must be the same for all requests.
     package func get(
-        on replica: (any V2Backend)?, computedBy compute: @escaping Computation, completion: @escaping (Value) -> Void
+        on replica: (any ReplicaBackend)?, computedBy compute: @escaping Computation, completion: @escaping (Value) -> Void
     ) {
         waiting.append(completion)
         if !isRunning { run(compute) { body in if let replica { replica.scheduleBulkWork(body) } else { body() } } }

@@ -7,9 +7,9 @@ import V2API
 
 /// `GET /etclite/backup`: streams a hot backup as one file.
 final class BackupEndpoint {
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
 
-    init(replica: any V2Backend) { self.replica = replica }
+    init(replica: any ReplicaBackend) { self.replica = replica }
 
     /// - Parameter isStillAllowed: Checked when the copy is ready, because it may contain entries applied since the request
     ///   arrived.

@@ -9,7 +9,7 @@ import V2Store
 /// a second. With `?serializable=true` it is a liveness probe, which needs neither a quorum nor a finished start.
 final class HealthProbe {
     /// Nil until the replica exists.
-    var replica: (any V2Backend)?
+    var replica: (any ReplicaBackend)?
     /// Whether the member serves clients.
     var isReady = false
     /// Whether the member is replacing its state database, or catching up after that.

@@ -13,7 +13,7 @@ import V3API
 /// docs/metrics.md lists them all.
 final class PrometheusHandler {
     /// Nil until the replica exists; its metrics are zero until then.
-    var replica: (any V2Backend)?
+    var replica: (any ReplicaBackend)?
     /// Nil until the member serves the v3 API.
     var services: V3Services?
     weak var listener: Listener?

@@ -16,7 +16,7 @@ import V3API
 /// with a copy of the users and roles. Its result is dropped if they have changed meanwhile.
 final class InspectEndpoint {
     private let context: ServiceContext
-    private var replica: any V2Backend { context.replica }
+    private var replica: any ReplicaBackend { context.replica }
 
     private static let timeout = TimeAmount.seconds(50)
     private static let maxSmallRequestBytes = 1024

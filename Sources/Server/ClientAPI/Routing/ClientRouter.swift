@@ -30,7 +30,7 @@ package final class ClientRouter: HTTPResponder {
     private let startupQueue: StartupQueue
     private let loop: any EventLoop
     private let shared: SharedClientState
-    private var replica: (any V2Backend)?
+    private var replica: (any ReplicaBackend)?
     /// Nil until the member is ready.
     private var endpoints: ReplicaEndpoints?
     private var context: ServiceContext?
@@ -56,7 +56,7 @@ package final class ClientRouter: HTTPResponder {
     }
 
     /// Attaches a replica that is not ready to serve yet, so that probes can report its state.
-    package func attach(_ replica: any V2Backend) {
+    package func attach(_ replica: any ReplicaBackend) {
         self.replica = replica
         health.replica = replica
         metrics.replica = replica
@@ -68,14 +68,14 @@ package final class ClientRouter: HTTPResponder {
     /// Starts serving clients, including those that are waiting.
     ///
     /// - Parameter compacts: Whether this router runs the automatic compaction, as one of each member must.
-    package func startServing(_ replica: any V2Backend, compacts: Bool = true) {
+    package func startServing(_ replica: any ReplicaBackend, compacts: Bool = true) {
         attach(replica)
         (health.isReady, health.isHealing) = (true, false)
         let store = replica as? any V3Replica
         let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost))
         let accessPolicy = configuration.accessPolicy
         let services = store.map {
-            V3Services(ServiceContext($0, limits: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
+            V3Services(ServiceContext($0, settings: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
         }
         if let services {
             if let listener { services.context.budget = listener.budget }

@@ -10,7 +10,7 @@ import V3API
 /// The endpoints that need a ready replica, and the authorization check in front of them.
 final class ReplicaEndpoints {
     private let clusterID = ClusterIDField()
-    private let replica: any V2Backend
+    private let replica: any ReplicaBackend
     private let keys: KeysEndpoint
     private let machines: MachinesEndpoint
     private let members: MembersEndpoint
@@ -21,7 +21,7 @@ final class ReplicaEndpoints {
     private let gateway: JSONGateway
     private let gate: AccessGate
 
-    init(replica: any V2Backend, services: V3Services, requests: RequestMetrics) {
+    init(replica: any ReplicaBackend, services: V3Services, requests: RequestMetrics) {
         self.replica = replica
         gate = services.context.gate
         let authorizer = services.context.authorizer

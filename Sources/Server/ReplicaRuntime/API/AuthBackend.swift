@@ -1,7 +1,7 @@
 import Auth
 import ReplicaCore
 
-/// The replica's interface for v3 users and roles. Confined to one event loop, like `V2Backend`.
+/// The replica's interface for v3 users and roles. Confined to one event loop, like `ReplicaBackend`.
 package protocol AuthBackend: AnyObject {
     /// The users and roles as applied on this member.
     var v3AuthStore: V3AuthStore { get }

@@ -5,7 +5,7 @@ import ReplicaCore
 
 /// The replica's interface for the v3 KV, Lease and Watch services.
 ///
-/// Confined to one event loop, like `V2Backend`: each completion handler runs on it exactly once, possibly before the
+/// Confined to one event loop, like `ReplicaBackend`: each completion handler runs on it exactly once, possibly before the
 /// call returns.
 package protocol KVBackend: AnyObject {
     /// The latest revision applied on this member, and the compaction revision.

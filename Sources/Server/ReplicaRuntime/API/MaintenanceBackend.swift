@@ -2,8 +2,8 @@ import ReplicaCore
 
 /// The replica's interface for the v3 Cluster and Maintenance services.
 ///
-/// Confined to one event loop, like `V2Backend`: each completion handler runs on it exactly once, possibly before the
-/// call returns. Listing, removing and updating members, and hot backups, are part of `V2Backend`.
+/// Confined to one event loop, like `ReplicaBackend`: each completion handler runs on it exactly once, possibly before the
+/// call returns. Listing, removing and updating members, and hot backups, are part of `ReplicaBackend`.
 package protocol MaintenanceBackend: AnyObject {
     /// The size of the state database, and the part of it that is in use.
     var storeBytes: (total: UInt64, inUse: UInt64) { get }

@@ -5,7 +5,7 @@ import NIOCore
 import ReplicaCore
 import V2Store
 
-extension ReplicaProxy: V2Backend, KVBackend, AuthBackend, MaintenanceBackend, InspectionBackend {
+extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBackend, InspectionBackend {
     // MARK: From the view
 
     package var status: ReplicaStatus {

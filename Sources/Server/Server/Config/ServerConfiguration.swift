@@ -259,7 +259,7 @@ extension ServerConfiguration {
         enableJSON = settings.boolean("enable-grpc-gateway")
         corsOrigins = text("cors") == "*" ? ["*"] : ((try? EndpointURL.list(text("cors"), needsPort: false)) ?? []).map(\.text)
         hostWhitelist = Blanks.items(text("host-whitelist"))
-        maxRequestBytes = min(settings.unsigned("max-request-bytes"), UInt64(V3Limits.highestRequestBytes))
+        maxRequestBytes = min(settings.unsigned("max-request-bytes"), UInt64(V3Settings.highestRequestBytes))
         maxTxnOperations = settings.unsigned("max-txn-ops")
         etcdVersion = text("etcd-version")
         compactionRetention = Self.compactionRetention(

@@ -207,7 +207,7 @@ enum StartupChecks {
                 throw .verification("Set only one of flags -\(name) and -\(other)")
             }
         }
-        for (name, highest) in [("max-request-bytes", V3Limits.highestRequestBytes), ("max-txn-ops", V3Limits.highestTxnOps)]
+        for (name, highest) in [("max-request-bytes", V3Settings.highestRequestBytes), ("max-txn-ops", V3Settings.highestTxnOps)]
         where settings.unsigned(name) > highest {
             notices.append(
                 StartupLogEvent(.warning, "etcdmain", "--\(name) is lowered to \(highest), the most that members can replicate"))

@@ -94,13 +94,13 @@ struct TxnRequest {
     /// The nesting limit for transactions.
     private static let maxDepth = 32
 
-    init(_ message: ByteBuffer, limits: V3Limits) throws(V3Error) {
-        var summary = Summary(operationsLeft: limits.maxTotalTxnOps)
-        txn = try Self.read(message, maxTxnOps: limits.maxTxnOps, depth: 0, &summary)
+    init(_ message: ByteBuffer, settings: V3Settings) throws(V3Error) {
+        var summary = Summary(operationsLeft: settings.maxTotalTxnOps)
+        txn = try Self.read(message, maxTxnOps: settings.maxTxnOps, depth: 0, &summary)
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
         (writes, puts) = (summary.writes, summary.puts)
-        overheadBytes = 256 * (limits.maxTotalTxnOps - summary.operationsLeft)
+        overheadBytes = 256 * (settings.maxTotalTxnOps - summary.operationsLeft)
         isSerializable = summary.ranges > 0 && summary.ranges == summary.serializable
     }
 

@@ -6,7 +6,7 @@ extension Txn {
     ///
     /// The entry point for fuzzing the hand-written decoders without a connection, which is many times faster.
     package init?(protobuf message: ByteBuffer) {
-        guard let request = try? TxnRequest(message, limits: V3Limits()) else { return nil }
+        guard let request = try? TxnRequest(message, settings: V3Settings()) else { return nil }
         self = request.txn
     }
 }

@@ -36,9 +36,9 @@ package final class JSONGateway {
         let caller = Self.caller(request)
         follow(exchange, as: caller)
         if case .tooLarge = request.bodyState {
-            let limits = services.context.limits
-            let leastBytes = max(HTTPServerLimits().maxBodyBytes, limits.maxJSONBytes)
-            return reject(exchange, .messageTooLarge(leastBytes, max: limits.maxMessageBytes))
+            let settings = services.context.settings
+            let leastBytes = max(HTTPServerLimits().maxBodyBytes, settings.maxJSONBytes)
+            return reject(exchange, .messageTooLarge(leastBytes, max: settings.maxMessageBytes))
         }
         admit(caller, on: exchange) { [self, body = request.body] in
             switch method.handler {
@@ -203,7 +203,7 @@ package final class JSONGateway {
         let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
         // The large messages of an anonymous client would not be parsed, so they are not buffered either.
         let isAnonymous = !context.authorizer.needsCatchUp(for: caller) && decoder.authenticate() != nil
-        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : context.limits.maxJSONBytes
+        let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : context.settings.maxJSONBytes
         let session = WebSocketSession(exchange, maxMessageBytes: maxBytes)
         let stream = JSONStream(exchange, caller, method.json, socket: session)
         let input = begin(stream, open, decoder)

@@ -23,10 +23,10 @@ struct JSONRequestDecoder {
 
     /// Calls `then` once, possibly before returning, unless the exchange has ended by then.
     func decode(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
-        let (count, maxMessageBytes) = (text.readableBytes, context.limits.maxMessageBytes)
-        guard count <= context.limits.maxJSONBytes else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
+        let (count, maxMessageBytes) = (text.readableBytes, context.settings.maxMessageBytes)
+        guard count <= context.settings.maxJSONBytes else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
         if count <= Self.maxInlineBytes, !JSONObjects.hasMoreTokens(text, than: Self.maxInlineTokens) {
-            return then(Self.parse(text, json, isStream: isStream, context.limits))
+            return then(Self.parse(text, json, isStream: isStream, context.settings))
         }
         if context.authorizer.needsVerification(caller) {
             return context.authorizer.verifyToken(of: caller) { if exchange.isOpen { decode(text, then: then) } }
@@ -57,10 +57,10 @@ struct JSONRequestDecoder {
     }
 
     private func parseOffLoop(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
-        let (json, isStream, limits) = (json, isStream, context.limits)
+        let (json, isStream, settings) = (json, isStream, context.settings)
         caller.waitForTurn(at: context.shared.parsers, on: context.loop) { permit in
             BackgroundPool.requests.run(from: caller.turn, on: context.loop) {
-                Self.parse(text, json, isStream: isStream, limits)
+                Self.parse(text, json, isStream: isStream, settings)
             } completion: { decoded in
                 extendLifetime(permit)
                 if exchange.isOpen { then(decoded.get()) }
@@ -68,10 +68,10 @@ struct JSONRequestDecoder {
         }
     }
 
-    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, _ limits: V3Limits) -> Decoded {
+    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, _ settings: V3Settings) -> Decoded {
         // The cost of parsing depends on the number of tokens, not bytes.
-        if JSONObjects.hasMoreTokens(text, than: limits.maxJSONTokens) { return .failure(.requestTooLarge) }
-        let maxMessageBytes = limits.maxMessageBytes
+        if JSONObjects.hasMoreTokens(text, than: settings.maxJSONTokens) { return .failure(.requestTooLarge) }
+        let maxMessageBytes = settings.maxMessageBytes
         var messages: [ByteBuffer] = []
         for object in JSONObjects.split(text).prefix(isStream ? .max : 1) {
             do throws(V3Error) {

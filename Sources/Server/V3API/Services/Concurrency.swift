@@ -70,7 +70,7 @@ final class Concurrency {
         var bytes: Int?
         for case .put(let put) in txn.success + txn.failure { bytes = (bytes ?? 0) + put.key.count + put.value.count }
         do throws(V3Error) {
-            if let bytes, bytes > context.limits.maxRequestBytes { throw .requestTooLarge }
+            if let bytes, bytes > context.settings.maxRequestBytes { throw .requestTooLarge }
             // After the permissions, because a write that exceeds the quota raises an alarm.
             try context.checkAlarms(adds: bytes)
         } catch {

@@ -103,7 +103,7 @@ final class KVService {
 
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {
-            let request = try TxnRequest(message, limits: context.limits)
+            let request = try TxnRequest(message, settings: context.settings)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
             if request.overheadBytes > 1024 {
                 let bytes = MemoryAccount.requestCopies * message.readableBytes + request.overheadBytes
@@ -147,7 +147,7 @@ final class KVService {
     }
 
     private func checkSize(_ message: ByteBuffer) throws(V3Error) {
-        if message.readableBytes > context.limits.maxRequestBytes { throw .requestTooLarge }
+        if message.readableBytes > context.settings.maxRequestBytes { throw .requestTooLarge }
     }
 
     private func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {

@@ -68,7 +68,7 @@ final class SnapshotCall: RequestStream {
         }
         self.copy = copy
         copy.source.logDownload(by: caller.client, through: "Maintenance.Snapshot")
-        if let format = context.limits.snapshotFormat { return convert(copy.source, to: format) }
+        if let format = context.settings.snapshotFormat { return convert(copy.source, to: format) }
         source = copy.source
         startSending()
     }

@@ -293,7 +293,7 @@ extension WatchCall: MVCCWatchSink {
             var bytes = Self.envelopeBytes
             let fitting = rest.prefix {
                 bytes += size($0)
-                return bytes < context.limits.maxMessageBytes
+                return bytes < context.settings.maxMessageBytes
             }
             runs.append(rest.prefix(max(1, fitting.count)))
             rest = rest.dropFirst(max(1, fitting.count))

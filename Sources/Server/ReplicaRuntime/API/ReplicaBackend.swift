@@ -3,11 +3,11 @@ import NIOCore
 import ReplicaCore
 import V2Store
 
-/// The replica's interface for the v2 client API.
+/// The replica's general interface: its status, members, statistics and backups, and the requests of the v2 API.
 ///
 /// Confined to one connection loop, where `ReplicaProxy` implements it. Every call is made on it,
 /// and each completion handler runs on it exactly once, possibly before the call returns.
-package protocol V2Backend: AnyObject {
+package protocol ReplicaBackend: AnyObject {
     var status: ReplicaStatus { get }
     var origin: ResponseOrigin { get }
     /// Whether this member rejects clients because its state differs from that of other members.
@@ -104,7 +104,7 @@ package protocol V2Backend: AnyObject {
     func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken
 }
 
-extension V2Backend {
+extension ReplicaBackend {
     @discardableResult
     package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken
     {
