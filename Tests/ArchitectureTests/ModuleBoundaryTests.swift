@@ -1,153 +1,81 @@
 import Testing
 
-/// The allowed imports (docs/architecture/overview.md). A new import is a design decision: change the table with it.
+/// The rules for the imports that Package.swift declares (docs/architecture/overview.md).
 private enum Boundaries {
-    static let system: Set<String> = ["Glibc", "Synchronization"]
-    static let network: Set<String> = ["NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging"]
+    /// The layers below each directory of `Sources`.
+    static let lowerLayers: [String: Set<String>] = [
+        "Core": [],
+        "Formats": ["Core"],
+        "Storage": ["Core", "Formats"],
+        "Net": ["Core", "Formats"],
+        "Server": ["Core", "Formats", "Storage", "Net"],
+        "CLI": ["Core", "Formats", "Storage", "Net", "Server"],
+        "Testing": ["Core", "Formats", "Storage"],
+    ]
 
     /// The modules that own the files of a member.
     static let storage: Set<String> = ["StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair"]
 
-    /// Modules that may not even import the C library.
-    static let pure: [String: Set<String>] = [
-        "Raft": [], "V2Store": [], "Auth": ["MVCC"], "History": ["MVCC"], "MVCC": [], "Members": ["Raft"],
-        "Codec": ["CCRC32C", "Raft", "V2Store", "MVCC", "Auth"],
-        "Replication": ["Raft", "Codec"],
-        "ReplicaCore": ["Replication", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
-    ]
+    /// Data structures and algorithms without I/O.
+    static let collections: Set<String> = ["Algorithms", "DequeModule", "HeapModule"]
 
-    static let modules: [String: Set<String>] = pure.merging(
-        [
-            "Fairness": [], "Background": [], "GoCompat": [], "CCRC32C": [], "CResolver": [], "CSQLite": [], "CVFS": [],
-            "SQLite": ["CSQLite", "CVFS"], "CZstd": [],
-            "StorageFiles": ["CZstd", "SQLite", "Migrations", "Raft", "Codec", "History"],
-            "RaftLog": ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Codec", "History"],
-            "StateStore": ["StorageFiles", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec", "History"],
-            "StateTransfer": ["StorageFiles", "RaftLog", "StateStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec"],
-            "HistoryStore": [
-                "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
-                "History",
-            ],
-            "Repair": [
-                "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store", "MVCC",
-                "Auth", "Codec", "History",
-            ],
-            "ReplicaRuntime": [
-                "History", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore",
-                "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Codec",
-            ],
-            "EtcdProto": [], "EtcdFormats": ["EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec"], "TLS": [],
-            "HTTPTransport": ["CResolver", "TLS"],
-            "CZlib": [], "GRPCTransport": ["CZlib", "HTTPTransport"],
-            "Discovery": ["CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Codec"],
-            "Proxy": ["HTTPTransport", "TLS"],
-            "PeerTransport": ["HTTPTransport", "TLS", "Raft", "Codec"],
-            "APICommon": [
-                "Auth", "Bcrypt", "Codec", "HTTPTransport", "History", "InspectProto", "MVCC", "ReplicaCore", "ReplicaRuntime",
-            ],
-            "V2API": ["APICommon", "Auth", "Codec", "HTTPTransport", "ReplicaCore", "ReplicaRuntime", "V2Store"],
-            "V3API": [
-                "APICommon", "Auth", "Bcrypt", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "MVCC", "ReplicaCore",
-                "ReplicaRuntime",
-            ],
-            "ClientAPI": [
-                "APICommon", "Auth", "Codec", "GRPCTransport", "HTTPTransport", "History", "InspectProto", "MVCC", "ReplicaCore",
-                "ReplicaRuntime", "V2API", "V2Store", "V3API",
-            ],
-            "InspectProto": ["History", "MVCC"],
-            "CCrypt": [], "Bcrypt": ["CCrypt"],
-            "Server": [
-                "APICommon", "V3API", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication", "ReplicaCore",
-                "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog", "StateStore",
-                "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Codec", "Manual", "CZlib",
-            ],
-            "Recorder": [
-                "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore",
-                "MVCC", "Members",
-                "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer", "StorageFiles",
-                "TLS",
-            ],
-            "CSimulatedDisk": ["CSQLite"],
-            "Simulation": [
-                "History", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
-                "StateTransfer", "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Codec",
-            ],
-            "Recovery": [
-                "History", "Presentation", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
-                "SQLite", "EtcdFormats", "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Codec",
-            ],
-            "Ctl": [
-                "History", "Presentation", "Discovery", "HTTPTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-                "Manual", "GRPCTransport",
-            ],
-            "InspectCtl": [
-                "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto", "Kubernetes",
-                "MVCC", "Presentation", "Recovery", "StorageFiles",
-            ],
-            "CCommit": [], "Manual": ["CCommit"], "Kubernetes": ["History"], "Presentation": ["History", "Kubernetes", "MVCC"],
-            "CArguments": [], "ProcessStart": ["CArguments"], "CYAML": [],
-            "etclite": ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"],
-        ]
-    ) { first, _ in first }
-
-    /// Data structures and algorithms without I/O, which every module may import.
-    static let collections: Set<String> = ["Algorithms", "DequeModule"]
-
-    /// Modules that may also import `GoCompat`.
-    static let goCompatUsers: Set<String> = [
-        "EtcdFormats", "Recovery", "TLS", "HTTPTransport", "Discovery", "Proxy", "ClientAPI", "Server", "Ctl", "Presentation",
-        "InspectProto", "APICommon", "V2API", "V3API", "Kubernetes", "InspectCtl",
-    ]
-
-    /// Modules that may also import `Background`, and so start threads.
-    static let backgroundUsers: Set<String> = [
-        "TLS", "HTTPTransport", "PeerTransport", "ReplicaRuntime", "APICommon", "V2API", "V3API", "ClientAPI", "Server",
-    ]
-
-    /// Imports from outside the package.
-    static let outside: [String: Set<String>] = [
-        "GoCompat": system.union(["FoundationEssentials"]), "Bcrypt": ["Crypto"], "Background": network.union(system),
-        "Replication": ["HeapModule"], "ReplicaCore": ["HeapModule"],
-        "EtcdProto": ["SwiftProtobuf", "Foundation", "FoundationEssentials"],
-        "StorageFiles": system, "RaftLog": system, "StateStore": system, "StateTransfer": system, "HistoryStore": system,
-        "Repair": system,
-        "Recovery": system.union(["FoundationEssentials"]),
-        "EtcdFormats": system.union(["FoundationEssentials", "SwiftProtobuf", "Crypto"]), "SQLite": system,
-        "ReplicaRuntime": network.union(system).union(["Dispatch"]),
-        "TLS": network.union(system).union([
-            "NIOSSL", "NIOTLS", "X509", "SwiftASN1", "Crypto", "CryptoExtras", "FoundationEssentials",
-        ]),
-        "HTTPTransport": network.union(system).union(["NIOSSL", "NIOTLS"]),
-        "Discovery": system.union(["FoundationEssentials", "SwiftProtobuf"]),
-        "Proxy": network.union(system).union(["NIOSSL", "NIOTLS"]),
-        "PeerTransport": network.union(system).union(["NIOSSL", "NIOTLS"]), "GRPCTransport": network,
-        "APICommon": network.union(system).union(["Crypto", "JWTKit", "FoundationEssentials"]), "V2API": network,
-        "V3API": network.union(system).union(["Crypto", "SwiftProtobuf", "FoundationEssentials", "NIOWebSocket"]),
-        "Recorder": network.union(system).union(["FoundationEssentials", "SwiftProtobuf"]),
-        "ClientAPI": network.union(system).union(["FoundationEssentials"]),
-        "Server": network.union(system).union(["CYAML", "Crypto", "FoundationEssentials", "Dispatch"]),
-        "ProcessStart": system, "InspectProto": ["FoundationEssentials"],
-        "Ctl": network.union(system).union(["FoundationEssentials", "Dispatch", "SwiftProtobuf", "Subprocess"]),
-        "InspectCtl": system.union(["FoundationEssentials", "SwiftProtobuf"]),
-        "etclite": system.union(["FoundationEssentials"]),
-    ]
+    /// The modules of the toolchain that a module may import. A manifest cannot declare them.
+    static func toolchain(for module: String) -> Set<String> {
+        let withoutSystem = SourceTree.coreModules + ["Kubernetes", "Presentation", "OperatorText", "Simulation"]
+        if withoutSystem.contains(module) { return [] }
+        if module == "EtcdProto" { return ["Foundation", "FoundationEssentials"] }
+        let system: Set<String> = ["Glibc", "Synchronization"]
+        if module == "SQLite" || storage.contains(module) { return system }
+        return system.union(["Server", "Ctl"].contains(module) ? ["FoundationEssentials", "Dispatch"] : ["FoundationEssentials"])
+    }
 }
 
 @Suite("Module boundaries")
 struct ModuleBoundaryTests {
-    @Test("Each module is in the table and imports only what the table allows", arguments: SourceTree.modules)
-    func moduleImportsOnlyWhatIsAllowed(module: String) throws {
-        let own = try #require(Boundaries.modules[module], "the module \(module) is not in the table")
-        let allowed = own.union(Boundaries.collections).union(Boundaries.outside[module] ?? [])
-            .union(["Fairness"]).union(Boundaries.backgroundUsers.contains(module) ? ["Background"] : [])
-            .union(Boundaries.goCompatUsers.contains(module) ? ["GoCompat"] : [])
-            .union(module == "Codec" || own.contains("Codec") ? ["Members"] : [])
-        let files = SourceTree.files(ofModule: module)
+    @Test("Each module imports only what Package.swift declares for it", arguments: SourceTree.modules + ["Utl"])
+    func moduleImportsOnlyWhatIsDeclared(module: String) throws {
+        let manifest = try Manifest()
+        let declared = try #require(manifest.dependencies[module], "the module \(module) is not in Package.swift")
+        let allowed = declared.union(Boundaries.toolchain(for: module))
+        let files = module == "Utl" ? SourceTree.files(in: "tools/etcliteutl") : SourceTree.files(ofModule: module)
         for file in files {
             for imported in try SourceTree.imports(of: file) {
                 #expect(allowed.contains(imported), "\(file) imports \(imported)")
             }
         }
+    }
+
+    @Test("No dependency points to a higher layer, and Core takes only collections from other packages")
+    func dependenciesPointDownwards() throws {
+        let manifest = try Manifest()
+        var layers = ["Migrations": "Storage", "Utl": "CLI"]
+        for layer in SourceTree.names(in: "Sources") {
+            for module in SourceTree.names(in: "Sources/" + layer) { layers[module] = layer }
+        }
+        for (module, layer) in layers {
+            let lower = try #require(Boundaries.lowerLayers[layer], "Sources/\(layer) is not a layer")
+            for dependency in manifest.dependencies[module] ?? [] {
+                let isAllowed: Bool
+                if let other = layers[dependency] {
+                    isAllowed = other == layer || lower.contains(other)
+                } else if layer == "Core" {
+                    isAllowed = Boundaries.collections.contains(dependency)
+                } else {
+                    // A test target is in no layer. Only the layers from `Net` upwards have event loops.
+                    let hasLoops = layer == "Net" || lower.contains("Net")
+                    isAllowed = manifest.dependencies[dependency] == nil && (hasLoops || !dependency.hasPrefix("NIO"))
+                }
+                #expect(isAllowed, "\(module) in \(layer) depends on \(dependency)")
+            }
+        }
+    }
+
+    @Test("The reader of Package.swift finds modules, constants and products")
+    func manifestIsReadCompletely() throws {
+        let dependencies = try Manifest().dependencies
+        #expect(dependencies["Auth"] == ["MVCC", "Algorithms"])
+        #expect(dependencies["Bcrypt"] == ["CCrypt", "Crypto"])
+        #expect(dependencies["Background"] == ["Fairness", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers"])
     }
 
     @Test("Only the storage modules import SQLite")
@@ -167,9 +95,7 @@ struct ModuleBoundaryTests {
         }
     }
 
-    @Test(
-        "Pure modules use no clock, thread, randomness, task or output",
-        arguments: ["Raft", "V2Store", "Auth", "MVCC", "Members", "Codec", "Replication", "ReplicaCore"])
+    @Test("Core uses no clock, thread, randomness, task or output", arguments: SourceTree.coreModules)
     func pureModuleIsDeterministic(module: String) throws {
         let files = SourceTree.files(ofModule: module)
         #expect(!files.isEmpty)

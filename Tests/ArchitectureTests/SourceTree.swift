@@ -7,6 +7,9 @@ enum SourceTree {
     /// The names of all modules; each is a directory `Sources/GROUP/MODULE`.
     static let modules = names(in: "Sources").flatMap { names(in: "Sources/" + $0) }
 
+    /// The Swift modules of `Sources/Core`.
+    static let coreModules = names(in: "Sources/Core").filter { !files(in: "Sources/Core/" + $0).isEmpty }
+
     static func files(ofModule module: String) -> [String] {
         names(in: "Sources").flatMap { files(in: "Sources/\($0)/\(module)") }
     }

@@ -1,5 +1,6 @@
 import GoCompat
 import Kubernetes
+import OperatorText
 import Presentation
 
 extension FuzzTarget {

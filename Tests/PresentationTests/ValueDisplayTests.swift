@@ -1,4 +1,5 @@
 import GoCompat
+import OperatorText
 import Presentation
 import Testing
 

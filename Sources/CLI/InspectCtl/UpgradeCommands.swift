@@ -1,6 +1,7 @@
 import Ctl
 import GoCompat
 import InspectProto
+import OperatorText
 import Presentation
 
 /// `etclitectl upgrade`. See "Upgrade" in docs/operations.md.

@@ -1,5 +1,6 @@
 import GoCompat
 import History
+import OperatorText
 
 // The text and JSON forms of changes. The JSON field names are stable; docs/history.md lists them.
 

@@ -1,4 +1,5 @@
 import GoCompat
+import OperatorText
 
 /// The indented lines of a displayed value. Their number is limited, because a few bytes of input can make a line.
 struct DisplayLines {

@@ -1,5 +1,6 @@
 import GoCompat
 import Kubernetes
+import OperatorText
 
 /// One member of a JSON object that is being built. A nil value omits it.
 package typealias JSONField = (name: String, value: JSONValue?)

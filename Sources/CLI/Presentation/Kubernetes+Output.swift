@@ -1,5 +1,6 @@
 import GoCompat
 import Kubernetes
+import OperatorText
 
 extension ObjectMetadata {
     /// For example `v1 ConfigMap default/settings`, escaped.

@@ -13,9 +13,6 @@ extension Moment {
     package static let syntax =
         "a log index (1234), a revision (@567), an RFC 3339 time (2026-11-21T11:22:33Z), an age ('10m ago', '2d ago') or 'now'"
 
-    /// The last recorded state, whatever the clocks of the client and the members say.
-    package static let latest = Moment.time(.max)
-
     /// Parses a WHEN argument. The word `ago` is optional.
     ///
     /// - Parameter now: Nanoseconds since 1970 UTC.

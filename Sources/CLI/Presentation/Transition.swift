@@ -1,6 +1,7 @@
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 
 /// The step from one state of a key to another, for reading. Nil is a key that does not exist.
 package struct Transition {

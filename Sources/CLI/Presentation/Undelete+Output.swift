@@ -1,6 +1,7 @@
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 
 extension ObjectKey {
     /// The words that name the object for `etclitectl kube` and `kubectl`.

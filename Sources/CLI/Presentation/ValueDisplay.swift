@@ -1,5 +1,6 @@
 import GoCompat
 import Kubernetes
+import OperatorText
 
 /// A stored value in a form for reading. Every text is safe for a terminal, whatever the bytes are.
 package struct ValueDisplay {

@@ -1,5 +1,6 @@
 import GoCompat
 import Kubernetes
+import OperatorText
 
 /// Writes JSON data as YAML in the layout of `kubectl`, which reads YAML 1.1. A string is quoted unless it is certain to be read
 /// back as the same string.

@@ -6,6 +6,9 @@ package enum Moment: Equatable, Sendable {
     case revision(Int64)
     /// The state before the first entry with a later time, in nanoseconds since 1970 UTC. See `TimeSearch`.
     case time(Int64)
+
+    /// The last recorded state, whatever the clocks of the client and the members say.
+    package static let latest = Moment.time(.max)
 }
 
 /// The counters of the state after one log entry.

@@ -1,7 +1,6 @@
 import Glibc
 import History
 import HistoryStore
-import Presentation
 import StorageFiles
 
 extension Archive {

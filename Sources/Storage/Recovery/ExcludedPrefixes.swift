@@ -1,6 +1,6 @@
 import History
 import MVCC
-import Presentation
+import OperatorText
 import StateStore
 import StorageFiles
 

@@ -1,7 +1,7 @@
 import Codec
 import History
 import HistoryStore
-import Presentation
+import OperatorText
 import Raft
 import RaftLog
 import StateStore

@@ -1,7 +1,7 @@
 import History
 import HistoryStore
 import MVCC
-import Presentation
+import OperatorText
 import StateStore
 import StateTransfer
 import StorageFiles

@@ -1,3 +1,4 @@
+import OperatorText
 import Presentation
 import StorageFiles
 import Testing

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import GoCompat
+import OperatorText
 import Presentation
 import Recovery
 import V2Store

@@ -1,5 +1,6 @@
 import ArgumentParser
 import History
+import OperatorText
 import Presentation
 import Recovery
 import Repair

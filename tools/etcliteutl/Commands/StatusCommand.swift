@@ -1,6 +1,7 @@
 import ArgumentParser
 import GoCompat
 import HistoryStore
+import OperatorText
 import Presentation
 import Recovery
 import StorageFiles

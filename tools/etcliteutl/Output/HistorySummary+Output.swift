@@ -1,5 +1,6 @@
 import GoCompat
 import HistoryStore
+import OperatorText
 import Presentation
 import Recovery
 

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FoundationEssentials
 import History
+import OperatorText
 import Presentation
 import Recovery
 

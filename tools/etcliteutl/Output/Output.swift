@@ -1,6 +1,7 @@
 import FoundationEssentials
 import Glibc
 import GoCompat
+import OperatorText
 import Presentation
 import Recovery
 import V2Store

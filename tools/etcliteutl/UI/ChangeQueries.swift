@@ -1,6 +1,7 @@
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 import Presentation
 
 /// The page's queries for lists of changes.

@@ -1,6 +1,7 @@
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 import Presentation
 import Recovery
 

@@ -4,6 +4,7 @@ import History
 import HistoryStore
 import Kubernetes
 import MVCC
+import OperatorText
 import Presentation
 import Recovery
 

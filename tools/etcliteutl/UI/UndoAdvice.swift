@@ -2,6 +2,7 @@ import FoundationEssentials
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 import Presentation
 import Recovery
 import StorageFiles

@@ -4,6 +4,7 @@ import GoCompat
 import History
 import HistoryStore
 import Kubernetes
+import OperatorText
 import Presentation
 import Recovery
 

@@ -2,6 +2,7 @@ import Ctl
 import GoCompat
 import History
 import InspectProto
+import OperatorText
 import Presentation
 
 /// `etclitectl forget`: shows what goes and what remains, asks, and waits for the members. See "Erasing a secret" in docs/history.md.

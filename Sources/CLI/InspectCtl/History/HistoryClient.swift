@@ -3,6 +3,7 @@ import FoundationEssentials
 import History
 import InspectProto
 import MVCC
+import OperatorText
 import Presentation
 
 /// Reads the history of one key store from a live cluster.

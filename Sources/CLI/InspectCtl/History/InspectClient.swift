@@ -2,6 +2,7 @@ import Ctl
 import FoundationEssentials
 import HTTPTransport
 import InspectProto
+import OperatorText
 import Presentation
 
 /// Calls the routes below `/etclite/inspect/` on one member at a time.

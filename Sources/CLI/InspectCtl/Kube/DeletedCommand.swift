@@ -3,6 +3,7 @@ import FoundationEssentials
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 import Presentation
 
 /// `etclitectl kube deleted`.

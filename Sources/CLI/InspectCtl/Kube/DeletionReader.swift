@@ -3,6 +3,7 @@ import GoCompat
 import History
 import Kubernetes
 import MVCC
+import OperatorText
 import Presentation
 
 /// Reads the deletions that the flags of `kube deleted` or `kube undelete` select, and knows what the history lacks.

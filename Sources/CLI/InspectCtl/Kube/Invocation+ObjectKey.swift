@@ -2,6 +2,7 @@ import Ctl
 import GoCompat
 import History
 import Kubernetes
+import OperatorText
 import Presentation
 
 extension V3.Invocation {

@@ -3,6 +3,7 @@ import GoCompat
 import History
 import Kubernetes
 import MVCC
+import OperatorText
 import Presentation
 import Recovery
 

@@ -3,6 +3,7 @@ import GoCompat
 import History
 import InspectProto
 import MVCC
+import OperatorText
 import Presentation
 
 /// `etclitectl revert`: shows a preview, asks, and undoes changes. See "Undoing changes" in docs/history.md.

@@ -1,5 +1,6 @@
 import GoCompat
 import History
+import OperatorText
 import Presentation
 
 /// Counts the steps of one pass over the keys, and prints each at once, so that none has to be kept.

@@ -1,5 +1,6 @@
 import Glibc
 import GoCompat
+import OperatorText
 import Presentation
 import Recovery
 

@@ -1,4 +1,5 @@
 import Glibc
+import OperatorText
 import Presentation
 
 /// Controls tables and colours in terminal output.

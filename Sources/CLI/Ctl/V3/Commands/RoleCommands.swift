@@ -1,6 +1,7 @@
 import EtcdProto
 import FoundationEssentials
 import GoCompat
+import OperatorText
 import Presentation
 import SwiftProtobuf
 

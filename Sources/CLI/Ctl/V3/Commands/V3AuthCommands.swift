@@ -1,4 +1,5 @@
 import EtcdProto
+import OperatorText
 import Presentation
 import SwiftProtobuf
 

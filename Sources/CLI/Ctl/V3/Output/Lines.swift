@@ -1,3 +1,4 @@
+import OperatorText
 import Presentation
 
 extension V3 {

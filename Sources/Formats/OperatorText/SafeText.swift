@@ -51,7 +51,7 @@ package enum SafeText {
     }
 
     /// Control characters, line separators, and format characters, which include the bidirectional overrides.
-    static func isUnsafe(_ scalar: Unicode.Scalar) -> Bool {
+    package static func isUnsafe(_ scalar: Unicode.Scalar) -> Bool {
         if scalar.isASCII { return !isPrintableASCII(UInt8(scalar.value)) }
         switch scalar.properties.generalCategory {
         case .control, .format, .lineSeparator, .paragraphSeparator: return true
@@ -60,11 +60,11 @@ package enum SafeText {
     }
 
     /// Whether the bytes are UTF-8 without the control characters that indicate binary data. Colored logs count as text.
-    static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
+    package static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
         bytes.allSatisfy { $0 >= 0x20 || $0 == 0x09 || $0 == 0x0a || $0 == 0x0d || $0 == 0x1b } && isUTF8(bytes)
     }
 
-    static func isUTF8(_ bytes: ArraySlice<UInt8>) -> Bool { String(validating: bytes, as: UTF8.self) != nil }
+    package static func isUTF8(_ bytes: ArraySlice<UInt8>) -> Bool { String(validating: bytes, as: UTF8.self) != nil }
 
     /// Cuts the text after `length` Unicode scalars, and marks the cut.
     package static func shortened(_ text: String, to length: Int) -> String {
