@@ -174,11 +174,12 @@ let targets: [Target] = [
     // Tools and programs.
     .target(name: "CArguments", path: "Sources/CLI/CArguments"),
     module("CLI/ProcessStart", ["CArguments"]),
+    module("Testing/TestDoubles", ["MVCC", "SQLite", "StorageFiles", algorithms]),
     .target(name: "CSimulatedDisk", dependencies: ["CSQLite"], path: "Sources/Testing/CSimulatedDisk"),
     module(
         "Testing/Simulation",
         [
-            "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
+            "TestDoubles", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
             "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
         ]),
     module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", protobuf] + crypto),
@@ -228,17 +229,17 @@ let targets: [Target] = [
     tests("V2StoreTests", ["TestSupport", "V2Store"]),
     tests("AuthTests", ["Auth", "MVCC"]),
     tests("EtcdProtoTests", ["EtcdProto", protobuf]),
-    tests("MVCCTests", ["TestSupport", "MVCC"]),
+    tests("MVCCTests", ["TestDoubles", "TestSupport", "MVCC"]),
     tests("CodecTests", ["TestSupport", "Members", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
     tests(
-        "ReplicaCoreTests", ["TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
+        "ReplicaCoreTests", ["TestDoubles", "TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
     tests("PresentationTests", ["GoCompat", "Kubernetes", "OperatorText", "Presentation", "History", "MVCC"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests(
         "StorageTests",
         [
-            "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore",
+            "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore",
             "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
         ]),
     tests(
@@ -269,7 +270,7 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "Background", "GoCompat", "TestSupport", "V3API", "V2API", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime",
+            "TestDoubles", "Background", "GoCompat", "TestSupport", "V3API", "V2API", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime",
             "HTTPTransport", "EtcdProto",
             "V2Store",
             "MVCC", "Auth", "History", "InspectProto", "Codec", "FuzzTargets",
@@ -286,7 +287,7 @@ let targets: [Target] = [
     tests(
         "SimulationTests",
         [
-            "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "SQLite",
+            "TestDoubles", "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "SQLite",
             "Raft", "V2Store", "MVCC", "Codec",
         ]),
     tests(
@@ -295,7 +296,7 @@ let targets: [Target] = [
     tests(
         "RecoveryTests",
         [
-            "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore",
+            "TestDoubles", "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Members", "Codec",
         ]),
     tests(
@@ -317,7 +318,7 @@ let targets: [Target] = [
     .target(
         name: "FuzzTargets",
         dependencies: [
-            "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport",
+            "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport",
             "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", protobuf,
             "GoCompat", "Kubernetes", "OperatorText", "Presentation", .product(name: "NIOEmbedded", package: "swift-nio"),

@@ -80,7 +80,8 @@ struct ModuleBoundaryTests {
 
     @Test("Only the storage modules import SQLite")
     func onlyStorageModulesImportSQLite() throws {
-        for module in SourceTree.modules where !Boundaries.storage.union(["SQLite", "Recovery", "CVFS"]).contains(module) {
+        let users = Boundaries.storage.union(["SQLite", "Recovery", "CVFS", "TestDoubles"])
+        for module in SourceTree.modules where !users.contains(module) {
             for file in SourceTree.files(ofModule: module) {
                 let imports = try SourceTree.imports(of: file)
                 #expect(!imports.contains("SQLite") && !imports.contains("CSQLite"), "\(file)")

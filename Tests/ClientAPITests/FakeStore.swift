@@ -4,6 +4,7 @@ import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
+import TestDoubles
 
 /// The MVCC store of `FakeReplica`: the real store over a memory table, applied synchronously. Watches are fed from history
 /// whenever their sinks accept events, as the real replica does for unsynced watchers.

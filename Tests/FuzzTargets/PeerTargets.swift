@@ -7,6 +7,7 @@ import Members
 import NIOCore
 import PeerTransport
 import Raft
+import TestDoubles
 import V2Store
 
 /// The targets for the peer protocol. They stop short of the Raft core, which trusts its peers.

@@ -4,6 +4,7 @@ import EtcdProto
 import MVCC
 import NIOCore
 import SwiftProtobuf
+import TestDoubles
 
 extension FuzzTarget {
     /// Input: a `TxnRequest`, which can contain every request of the KV service.

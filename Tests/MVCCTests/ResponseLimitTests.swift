@@ -1,4 +1,5 @@
 import MVCC
+import TestDoubles
 import Testing
 
 @Suite("Response size limits")

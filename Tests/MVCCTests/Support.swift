@@ -1,4 +1,5 @@
 import MVCC
+import TestDoubles
 
 typealias MemoryStore = MVCCStore<MemoryMVCCTable>
 

@@ -1,4 +1,5 @@
 import MVCC
+import TestDoubles
 import Testing
 
 /// A table that counts the reads that load values.

@@ -9,6 +9,7 @@ import SQLite
 import StateStore
 import StateTransfer
 import StorageFiles
+import TestDoubles
 import TestSupport
 import V2Store
 

@@ -8,6 +8,7 @@ import SQLite
 import StateStore
 import StateTransfer
 import StorageFiles
+import TestDoubles
 import TestSupport
 import Testing
 

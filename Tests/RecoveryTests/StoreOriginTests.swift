@@ -6,6 +6,7 @@ import SQLite
 import StateStore
 import StateTransfer
 import StorageFiles
+import TestDoubles
 import TestSupport
 import Testing
 

@@ -2,6 +2,7 @@ import Codec
 import MVCC
 import Raft
 import Simulation
+import TestDoubles
 import Testing
 import V2Store
 

@@ -1,4 +1,5 @@
 import MVCC
+import TestDoubles
 import Testing
 
 @testable import ReplicaCore

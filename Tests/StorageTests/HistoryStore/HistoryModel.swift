@@ -6,6 +6,7 @@ import Members
 import Raft
 import StateStore
 import StorageFiles
+import TestDoubles
 import TestSupport
 import V2Store
 

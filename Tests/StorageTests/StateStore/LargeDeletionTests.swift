@@ -3,6 +3,7 @@ import MVCC
 import Raft
 import SQLite
 import Synchronization
+import TestDoubles
 import TestSupport
 import Testing
 

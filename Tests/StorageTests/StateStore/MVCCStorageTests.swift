@@ -4,6 +4,7 @@ import Raft
 import SQLite
 import StateStore
 import StorageFiles
+import TestDoubles
 import TestSupport
 import Testing
 

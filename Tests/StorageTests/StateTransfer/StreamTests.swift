@@ -4,6 +4,7 @@ import MVCC
 import Raft
 import SQLite
 import Synchronization
+import TestDoubles
 import TestSupport
 import Testing
 import V2Store

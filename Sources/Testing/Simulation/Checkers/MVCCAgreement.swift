@@ -1,6 +1,7 @@
 import Codec
 import MVCC
 import Raft
+import TestDoubles
 import V2Store
 
 /// Checks that every member's result for each MVCC write matches an in-memory model, and that a watcher gets every event once and

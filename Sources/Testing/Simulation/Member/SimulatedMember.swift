@@ -6,6 +6,7 @@ import Replication
 import StateStore
 import StateTransfer
 import StorageFiles
+import TestDoubles
 
 /// One process of a member: the real `Replica` on a simulated event loop, with simulated threads that run in steps of simulated
 /// duration. The stores and the state machine are the real ones, on a simulated disk.

@@ -2,6 +2,7 @@ import Codec
 import Raft
 import ReplicaCore
 import StorageFiles
+import TestDoubles
 
 /// Fault injection, one fault at a time.
 extension World {

@@ -1,4 +1,5 @@
 import Algorithms
+import MVCC
 
 /// An in-memory `MVCCTable`: the reference implementation that tests use and compare other tables with.
 package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
