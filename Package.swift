@@ -98,7 +98,7 @@ let targets: [Target] = [
     .target(
         name: "Migrations", path: "migrations", exclude: ["README.md"],
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),
-    module("Storage/StorageFiles", ["CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
+    module("Storage/StorageFiles", ["OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
     module(
         "Storage/RaftLog", ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Members", "Codec", "History", algorithms]),
     module(
@@ -123,7 +123,7 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "Background", "Fairness", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
+            "OperatorText", "Background", "Fairness", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
             "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
             logging, deque,
         ] + nio),
@@ -137,7 +137,7 @@ let targets: [Target] = [
     module(
         "Net/Discovery",
         ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec", protobuf]),
-    module("Net/Proxy", ["GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
+    module("Net/Proxy", ["Codec", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module(
         "Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque] + nio + nioTLS),
     module(
@@ -166,7 +166,7 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication",
+            "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication",
             "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec", "Manual", logging,
         ]

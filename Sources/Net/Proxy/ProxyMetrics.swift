@@ -1,3 +1,4 @@
+import Codec
 import HTTPTransport
 import NIOCore
 
@@ -14,13 +15,8 @@ final class ProxyMetrics {
         var dropped: [DropReason: UInt64] = [:]
         /// By status code; members use only a few.
         var handled: [UInt16: UInt64] = [:]
-        /// Histogram buckets, not cumulative. The last one is +Inf.
-        var durations = [UInt64](repeating: 0, count: ProxyMetrics.bounds.count + 1)
-        var nanoseconds: UInt64 = 0
+        var durations = DurationHistogram.v2Request
     }
-
-    /// 0.5 ms × 2^0 … 2^12.
-    private static let bounds = (0...12).map { UInt64(500_000) << UInt64($0) }
 
     private var methods: [String: Method] = [:]
 
@@ -45,11 +41,9 @@ final class ProxyMetrics {
 
     /// Records the arrival of a response head.
     func recordResponse(_ verb: HTTPVerb, status: UInt16, after time: TimeAmount) {
-        let nanoseconds = UInt64(max(0, time.nanoseconds))
         var method = methods[Self.name(verb), default: Method()]
         method.handled[status, default: 0] &+= 1
-        method.durations[Self.bounds.firstIndex { nanoseconds <= $0 } ?? Self.bounds.count] &+= 1
-        method.nanoseconds &+= nanoseconds
+        method.durations.record(nanoseconds: UInt64(max(0, time.nanoseconds)))
         methods[Self.name(verb)] = method
     }
 
@@ -76,10 +70,10 @@ final class ProxyMetrics {
         page.writeMetricHeader(
             "etcd_proxy_handling_duration_seconds", .histogram,
             help: "Time until the response headers of a forwarded request arrive, in seconds.")
-        let bounds = Self.bounds.map { Double($0) / 1e9 }
         for (name, method) in methods {
             page.writeHistogram(
-                "etcd_proxy_handling_duration_seconds", "method=\"\(name)\"", bounds, method.durations, method.nanoseconds)
+                "etcd_proxy_handling_duration_seconds", "method=\"\(name)\"", method.durations.bounds,
+                method.durations.counts, method.durations.sumNanoseconds)
         }
     }
 }

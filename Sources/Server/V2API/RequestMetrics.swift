@@ -1,5 +1,6 @@
 import APICommon
 import Auth
+import Codec
 import HTTPTransport
 import ReplicaRuntime
 import V2Store
@@ -33,15 +34,13 @@ package final class RequestMetrics {
     }
 
     package struct MethodMetrics {
-        /// Durations of successful requests, in non-cumulative buckets of 0.5 ms × 2^0 … 2^12 plus an overflow bucket.
-        package var durations = [UInt64](repeating: 0, count: RequestMetrics.bucketCount + 1)
-        package var nanoseconds: UInt64 = 0
+        /// The durations of successful requests.
+        package var durations = DurationHistogram.v2Request
         package var received: UInt64 = 0
         package var failed: [(code: UInt16, count: UInt64)] = []
 
         package mutating func add(_ other: MethodMetrics) {
-            durations.merge(other.durations) { $0 &+= $1 }
-            nanoseconds &+= other.nanoseconds
+            durations.add(other.durations)
             received &+= other.received
             for (code, count) in other.failed { addFailures(count, code: code) }
         }
@@ -55,7 +54,6 @@ package final class RequestMetrics {
         }
     }
 
-    package static let bucketCount = 13
     /// Nil until the member serves clients.
     package var slowRequests: (log: SlowRequestLog, replica: any ReplicaBackend)?
 
@@ -71,15 +69,7 @@ package final class RequestMetrics {
     func end(_ timing: Timing) {
         let now = WallClock.monotonic
         logIfSlow(timing, at: now)
-        let elapsed = UInt64(max(0, now - timing.start))
-        var bucket = 0
-        var bound: UInt64 = 500_000
-        while bucket < Self.bucketCount, elapsed > bound {
-            bucket += 1
-            bound *= 2
-        }
-        byMethod[timing.method.rawValue].durations[bucket] &+= 1
-        byMethod[timing.method.rawValue].nanoseconds &+= elapsed
+        byMethod[timing.method.rawValue].durations.record(nanoseconds: UInt64(max(0, now - timing.start)))
     }
 
     func end(_ timing: Timing, failedWith status: HTTPStatus) {

@@ -1,6 +1,4 @@
 import OperatorText
-import Presentation
-import StorageFiles
 import Testing
 
 @Suite("Quoting of suggested commands", .blocking)
@@ -9,7 +7,6 @@ struct ShellQuotingTests {
         try Program.skipUnlessInstalled(shell)
         let words = [#"\';echo injected;#"#, #"a\\b\"#, "'\u{301};echo injected;#", "\u{d4e};", "=ls", "", "$(id) `id` ~ *\n"]
         let quoted = words.map(SafeText.shellQuoted)
-        #expect(words.map(ShellWord.quoted) == quoted)
         let run = try Run(shell, ["-c", "printf '<%s>' " + quoted.joined(separator: " ")], environment: ["LC_ALL": "C.UTF-8"])
         #expect(run.text.hasSuffix(words.map { "<\($0)>" }.joined()), "\(run.text)")
     }

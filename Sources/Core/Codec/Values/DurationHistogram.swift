@@ -20,6 +20,8 @@ package struct DurationHistogram: Equatable, Sendable {
     package static var roundTrip: DurationHistogram { DurationHistogram(first: 100_000, bounds: 16) }
     /// 0.1 ms to 52 s.
     package static var apply: DurationHistogram { DurationHistogram(first: 100_000, bounds: 20) }
+    /// 0.5 ms to 2 s.
+    package static var v2Request: DurationHistogram { DurationHistogram(first: 500_000, bounds: 13) }
     /// 10 ms to 11 min.
     package static var copy: DurationHistogram { DurationHistogram(first: 10_000_000, bounds: 17) }
     /// 0.1 s to 51 s.

@@ -38,8 +38,6 @@ final class PrometheusHandler {
         self.configuration = configuration
     }
 
-    private static let requestBounds = DurationMetrics(first: 500_000, bounds: RequestMetrics.bucketCount).bounds
-
     func respond(on exchange: HTTPExchange) {
         let make: SharedResult<ByteBuffer>.Computation = { [self, loop = exchange.eventLoop] in makePage(on: loop, completion: $0)
         }
@@ -246,9 +244,7 @@ final class PrometheusHandler {
             "etcd_http_successful_duration_seconds", .histogram,
             help: "Duration of successful v2 key requests other than watches, in seconds.")
         for (name, method) in methods {
-            page.writeHistogram(
-                "etcd_http_successful_duration_seconds", "method=\"\(name)\"", Self.requestBounds, method.durations,
-                method.nanoseconds)
+            page.writeHistogram("etcd_http_successful_duration_seconds", "method=\"\(name)\"", method.durations)
         }
     }
 

@@ -2,6 +2,7 @@ import Background
 import Glibc
 import History
 import HistoryStore
+import OperatorText
 import Raft
 import ReplicaCore
 import StateStore
@@ -74,7 +75,7 @@ package final class ArchiveWorker: @unchecked Sendable {
     static func prepare(archive path: String) throws(StorageError) {
         let advice =
             "grant this user write permission, or choose another --archive-dir. To see its owner and permissions, run: "
-            + "namei -l \(ShellWord.quoted(path))"
+            + "namei -l \(SafeText.shellQuoted(path))"
         do { try FileOperations.makeDurableDirectory(DataDirectory(path: path).path) } catch {
             throw .rejected("cannot use the archive directory: \(error); \(advice)")
         }

@@ -1,4 +1,5 @@
 import Glibc
+import OperatorText
 import StorageFiles
 
 /// The command with which a fatal message ends.
@@ -73,5 +74,5 @@ struct NextStep {
     }
 
     /// Quotes a word for a shell, if necessary.
-    static func quoted(_ word: String) -> String { ShellWord.quoted(word) }
+    static func quoted(_ word: String) -> String { SafeText.shellQuoted(word) }
 }

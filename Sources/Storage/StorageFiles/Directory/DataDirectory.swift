@@ -1,4 +1,5 @@
 import Glibc
+import OperatorText
 import SQLite
 
 /// A member's data directory: its paths and its lock.
@@ -68,7 +69,7 @@ package final class DataDirectory {
         if MarkerFile.recording.exists(in: self) {
             throw .rejected(
                 "\(path) is a recording of another cluster, and cannot be served. To make a member with its keys, run: "
-                    + "etcliteutl restore --archive \(ShellWord.quoted(history)) --data-dir NEW")
+                    + "etcliteutl restore --archive \(SafeText.shellQuoted(history)) --data-dir NEW")
         }
         let wal = walDirectory.map(WALDirectory.init)
         if let wal, !isInitialised, FileOperations.kind(walLinkFile) == nil {
@@ -130,7 +131,7 @@ package final class DataDirectory {
             [stateDatabase] + (hasHistory ? [history] : [])
             + [stateDatabase + "-wal", incomingStateDatabase, marker.path, marker.keptPath, LogFiles.endMarkerPath(of: log)]
         guard let found = remains.first(where: { !FileOperations.isAbsent($0) }) else { return }
-        let quote = ShellWord.quoted
+        let quote = SafeText.shellQuoted
         let step =
             switch found {
             case stateDatabase: "To save its keys, run: etcliteutl salvage \(quote(path)) --into \(quote(path + ".salvaged"))"

@@ -1,4 +1,5 @@
 import Glibc
+import OperatorText
 
 /// The directory that `--wal-dir` names. It holds the Raft log of one data directory, and may hold unrelated files.
 ///
@@ -67,7 +68,7 @@ package struct WALDirectory {
         throw .rejected(
             "\(directory.path) is a copy of \(original.path), and the log in WAL directory \(path) belongs to the original. "
                 + "Copy that directory too and name the copy with --wal-dir, or in the second line of \(directory.walLinkFile). "
-                + "For a copy in one file, run: etcliteutl backup \(ShellWord.quoted(original.path)) backup.db")
+                + "For a copy in one file, run: etcliteutl backup \(SafeText.shellQuoted(original.path)) backup.db")
     }
 
     func isOwned(by directory: DataDirectory) -> Bool { owner.map { FileOperations.isSame($0.path, directory.path) } ?? false }
@@ -98,5 +99,5 @@ package struct WALDirectory {
         }
     }
 
-    private var quoted: String { ShellWord.quoted(path) }
+    private var quoted: String { SafeText.shellQuoted(path) }
 }
