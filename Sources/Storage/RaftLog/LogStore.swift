@@ -1,4 +1,5 @@
 import Codec
+import Glibc
 import Members
 import Migrations
 import Raft
@@ -48,8 +49,8 @@ package final class LogStore {
     package let framesDropped: Int
     private let insert: RowInserter
     private let saveHardState: Statement
-    let deletePrefix: Statement
-    let deleteTail: Statement
+    private let deletePrefix: Statement
+    private let deleteTail: Statement
     let selectLink: Statement
 
     /// The number of final rows whose checksum chain is verified at every start.
@@ -133,7 +134,7 @@ package final class LogStore {
 
     /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
     /// commit must touch a page, or SQLite writes nothing.
-    static func restartWAL(_ connection: Connection) throws(SQLiteError) {
+    private static func restartWAL(_ connection: Connection) throws(SQLiteError) {
         try connection.execute("PRAGMA user_version = \(try connection.integer("PRAGMA user_version") ?? 0)")
     }
 
@@ -202,12 +203,12 @@ package final class LogStore {
     }
 
     /// Must follow each commit that changes the tail, the term or the vote.
-    func advanceEndMarker() throws(StorageError) {
+    private func advanceEndMarker() throws(StorageError) {
         try endMarker?.advance(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: tail.position.index))
     }
 
     /// Must precede each transaction after which the log may end at `last`.
-    func lowerEndMarker(to last: Index) throws(StorageError) {
+    private func lowerEndMarker(to last: Index) throws(StorageError) {
         guard last < tail.position.index else { return }
         try endMarker?.lower(to: LogEndMarker(term: hardState.term, vote: hardState.vote, last: last))
     }
@@ -282,7 +283,7 @@ package final class LogStore {
     /// Raises the known commit index, which the owner learns before it is persisted.
     package func advanceCommitIndex(_ index: Index) { committed = max(committed, index) }
 
-    func save(_ state: HardState) throws(SQLiteError) {
+    private func save(_ state: HardState) throws(SQLiteError) {
         try LogStore.bind(state, to: saveHardState)
         try saveHardState.run()
     }
@@ -426,7 +427,7 @@ package final class LogStore {
         }
     }
 
-    static func recordCompactionPoint(_ link: ChainLink, _ connection: Connection) throws(SQLiteError) {
+    private static func recordCompactionPoint(_ link: ChainLink, _ connection: Connection) throws(SQLiteError) {
         let row = try connection.prepare("INSERT OR REPLACE INTO snapshots VALUES (?, ?, ?, datetime('now'), ?)")
         try row.bind(1, Int64(bitPattern: link.position.index.value))
         try row.bind(2, Int64(bitPattern: link.position.term.value))
@@ -442,5 +443,269 @@ package final class LogStore {
 
     private static func migrate(_ connection: Connection, to format: Int) throws(StorageError) {
         do { _ = try Migrator.migrate(connection, Schema.log, upTo: format) } catch { throw StorageError(error) }
+    }
+}
+
+extension LogStore {
+    /// Creates the log of an initial member. All initial members write the same entries, so their logs agree before they connect.
+    ///
+    /// - Parameter members: All initial members, including `identity.member`.
+    package static func bootstrap(_ path: String, identity: Identity, members: [Member]) throws(StorageError) {
+        let entries = bootstrapEntries(members)
+        try create(
+            path, identity: identity, hardState: HardState(term: 1, commit: Index(UInt64(entries.count))), entries: entries)
+    }
+
+    /// One entry per member, ordered by id, in term 1, which never has a leader.
+    package static func bootstrapEntries(_ members: [Member]) -> [LogEntry] {
+        members.sorted { $0.id < $1.id }.enumerated().map { position, member in
+            Timeline.fork(.add(member), index: Index(UInt64(position) + 1), term: 1)
+        }
+    }
+
+    /// Creates the log of a member that joins a running cluster. It is empty, so the member is not a voter until the leader
+    /// replicates its addition.
+    package static func join(_ path: String, identity: Identity) throws(StorageError) { try create(path, identity: identity) }
+}
+
+extension LogStore {
+    /// The most rows that one compaction step deletes.
+    package static let compactionStepRows: UInt64 = 2000
+    private static let maxBatchRows: UInt64 = 32
+
+    /// Runs one step of log compaction towards `target`, which must be durable in the state database. Returns true when done.
+    ///
+    /// Each step records the new start of the checksum chain in the same transaction, so a crash between steps leaves a shorter
+    /// log and nothing to repair.
+    ///
+    /// - Parameter shouldStop: Ends the step early. Deleting a row reads all of it, which
+    ///   takes milliseconds if it has left the kernel's cache.
+    package func compactStep(upTo target: Index, shouldStop: (_ freedBytes: Int) -> Bool = { _ in false }) throws(StorageError)
+        -> Bool
+    {
+        let (start, last) = (compactionPoint.position.index.value, min(target, tail.position.index).value)
+        guard last > start else { return true }
+        let contents = try LogContents(connection)
+        Failpoint.hit("log.cut.begin")
+        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN IMMEDIATE") }
+        defer { connection.rollBack() }
+        let end = try mapErrors { () throws(SQLiteError) in
+            try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), shouldStop)
+        }
+        let link = try contents.link(at: Index(end))
+        try mapErrors { () throws(SQLiteError) in
+            try LogStore.recordCompactionPoint(link, connection)
+            try deleteRows(upTo: end)
+            try connection.execute(
+                "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
+            Failpoint.hit("log.cut.before-commit")
+            try connection.execute("COMMIT")
+        }
+        compactionPoint = link
+        Failpoint.hit("log.cut.after-commit")
+        return end == last
+    }
+
+    /// Deletes in growing batches, because rows may be of any size. Returns the first row that is left.
+    private func deleteRows(after start: UInt64, before limit: UInt64, _ shouldStop: (Int) -> Bool)
+        throws(SQLiteError) -> UInt64
+    {
+        func freePages() throws(SQLiteError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
+        let (freeBefore, pageBytes) = (try freePages(), try connection.pageBytes())
+        var next = start + 1
+        while next < limit {
+            next = min(limit, next + min(next - start, Self.maxBatchRows))
+            try deleteRows(upTo: next - 1)
+            if shouldStop(try (freePages() - freeBefore) * pageBytes) { break }
+        }
+        return next
+    }
+
+    private func deleteRows(upTo index: UInt64) throws(SQLiteError) {
+        try deletePrefix.bind(1, Int64(bitPattern: index))
+        try deletePrefix.run()
+    }
+}
+
+/// Removes the bytes of compacted entries, which stay in free pages and in the WAL until those are reused.
+extension LogStore {
+    /// The last committed entry from before `time`, or else the compaction point. After a step of the clock, the search may find
+    /// an earlier such entry.
+    package func lastCommittedIndex(before time: Int64) throws(StorageError) -> Index {
+        try mapErrors { () throws(SQLiteError) in
+            var (low, high) = (compactionPoint.position.index.value, min(committed, tail.position.index).value)
+            while low < high {
+                let middle = high - (high - low) / 2
+                // An entry without a time is as old as the one before it.
+                let found = try connection.integer(
+                    "SELECT time FROM log WHERE \"index\" <= \(middle) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+                if let found, found >= time { high = middle - 1 } else { low = middle }
+            }
+            let hasTime = try connection.integer("SELECT 1 FROM log WHERE \"index\" <= \(low) AND time <> 0 LIMIT 1") != nil
+            return hasTime ? Index(low) : compactionPoint.position.index
+        }
+    }
+
+    /// While it is on, a compaction writes zeros over the pages that it frees.
+    package func setSecureDelete(_ isOn: Bool) throws(StorageError) {
+        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA secure_delete=\(isOn ? "ON" : "OFF")") }
+    }
+
+    /// Empties the WAL. Returns false if a reader or a full disk prevents that.
+    ///
+    /// - Parameter rebuilds: Also rebuilds the file from its entries, in memory.
+    package func erase(rebuilds: Bool) throws(StorageError) -> Bool {
+        let walBytes = min(FileOperations.size(connection.path + "-wal") ?? 0, LogCheckpointPolicy.preallocatedBytes)
+        let needed = try (rebuilds ? 2 * bytesUsed() : 0) + SpaceBudget.headroomBytes
+        guard FileOperations.freeBytes(connection.path) ?? .max > needed else { return false }
+        do throws(StorageError) {
+            // First, because each `VACUUM` would add the whole log to a WAL that a reader pins.
+            guard try emptyWAL(reserving: walBytes) else { return false }
+            guard rebuilds else { return true }
+            try mapErrors { () throws(SQLiteError) in try connection.execute("VACUUM") }
+            Failpoint.hit("log.erase.after-vacuum")
+            return try emptyWAL(reserving: walBytes)
+        } catch {
+            guard error.writeStall != nil else { throw error }
+            return false
+        }
+    }
+
+    private func emptyWAL(reserving bytes: Int) throws(StorageError) -> Bool {
+        let wal = connection.path + "-wal"
+        guard try checkpoint(.truncate, timeoutMilliseconds: 50), FileOperations.size(wal) == 0 else { return false }
+        // The next commit extends the file with zeros. If a power loss undid the truncation, they would corrupt the old frames.
+        try FileOperations.synchronize(wal)
+        Failpoint.hit("log.erase.after-truncate")
+        try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+        // On a full disk, votes and compactions have only this space. If it cannot be reserved, the WAL grows with its commits.
+        let descriptor = open(wal, O_RDWR | O_CLOEXEC)
+        if descriptor >= 0 {
+            _ = posix_fallocate(descriptor, 0, off_t(bytes))
+            Glibc.close(descriptor)
+        }
+        return true
+    }
+}
+
+extension LogStore {
+    /// The row in the `install` table.
+    package struct Installation: Equatable, Sendable {
+        package var position: LogPosition
+        package var stateHash: String
+    }
+
+    /// The installation that was begun but not finished, if any.
+    package func pendingInstallation() throws(StorageError) -> Installation? { try LogContents(connection).pendingInstallation() }
+
+    /// Deletes all entries, continues the log after the snapshot, and records the pending swap, in one durable transaction.
+    ///
+    /// No entry that other members rely on is lost: the Raft core installs only a committed snapshot whose position is not in its
+    /// log.
+    package func beginInstall(at link: ChainLink, stateHash: String) throws(StorageError) {
+        guard link.position.index > committed else {
+            throw .corrupted(
+                file: connection.path, location: "table snapshots",
+                reason:
+                    "cannot install a snapshot at entry \(link.position.index): entries up to \(committed) are already committed")
+        }
+        var state = hardState
+        state.term = max(state.term, link.position.term)
+        // A vote is valid only in its term.
+        if state.term != hardState.term { state.vote = .none }
+        state.commit = link.position.index
+        try lowerEndMarker(to: link.position.index)
+        do {
+            try connection.transaction { () throws(SQLiteError) in
+                try connection.execute("DELETE FROM log")
+                try connection.execute("DELETE FROM snapshots")
+                try LogStore.recordCompactionPoint(link, connection)
+                try save(state)
+                let row = try connection.prepare("INSERT OR REPLACE INTO install VALUES (1, ?, ?, ?, datetime('now'))")
+                try row.bind(1, Int64(bitPattern: link.position.index.value))
+                try row.bind(2, Int64(bitPattern: link.position.term.value))
+                try row.bind(3, text: stateHash)
+                try row.run()
+                Failpoint.hit("install.before-commit")
+            }
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        Failpoint.hit("install.log-reset")
+        (compactionPoint, tail, hardState) = (link, link, state)
+        advanceCommitIndex(link.position.index)
+        try advanceEndMarker()
+    }
+
+    /// Clears the record of the pending swap.
+    package func finishInstall() throws(StorageError) {
+        do {
+            try connection.transaction { () throws(SQLiteError) in try connection.execute("DELETE FROM install") }
+        } catch {
+            connection.rollBack()
+            throw StorageError(error)
+        }
+        Failpoint.hit("install.finished")
+    }
+}
+
+extension LogContents {
+    package func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
+        let row = try mapErrors { () throws(SQLiteError) in
+            try connection.prepare("SELECT \"index\", term, state_hash FROM install")
+        }
+        defer { row.reset() }
+        guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else { return nil }
+        guard row.integer(0) >= 0, row.integer(1) >= 0 else {
+            throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
+        }
+        return LogStore.Installation(
+            position: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))),
+            stateHash: row.text(2))
+    }
+}
+
+/// One change in a log transaction, applied in this order: the hard state, the truncation, the entries.
+package struct LogChange: Sendable {
+    package var hardState: HardState?
+    /// The first entry to remove; it must be uncommitted. An index past the end has no effect.
+    package var truncateFrom: Index?
+    /// The entries to append. They must directly follow the remaining log.
+    package var entries: [LogEntry]
+
+    package init(hardState: HardState? = nil, truncateFrom: Index? = nil, entries: [LogEntry] = []) {
+        self.hardState = hardState
+        self.truncateFrom = truncateFrom
+        self.entries = entries
+    }
+}
+
+extension LogStore {
+    /// Throws if the entry at `first` is committed. It may already be applied on some member, so removing it would be a protocol
+    /// violation after which nothing can be trusted.
+    private func requireUncommitted(_ first: Index) throws(StorageError) {
+        let lastCommitted = max(committed, compactionPoint.position.index)
+        guard first > lastCommitted else {
+            throw .corrupted(
+                file: connection.path, location: "table log, index \(first)",
+                reason: "cannot replace the entry: entries up to \(lastCommitted) are committed")
+        }
+    }
+
+    /// Removes the entries from `first` on, and returns the link of the new last entry. Requires an open transaction.
+    private func truncate(from first: Index) throws(SQLiteError) -> ChainLink {
+        try deleteTail.bind(1, Int64(bitPattern: first.value))
+        try deleteTail.run()
+        Failpoint.hit("log.truncate.deleted")
+        let last = first.previous
+        if last == compactionPoint.position.index { return compactionPoint }
+        try selectLink.bind(1, Int64(bitPattern: last.value))
+        defer { selectLink.reset() }
+        guard try selectLink.step(), selectLink.integer(0) >= 0, let checksum = UInt32(exactly: selectLink.integer(1)) else {
+            throw SQLiteError(
+                extendedCode: 11, message: "the entry is missing", file: connection.path, sql: "table log, index \(last)")
+        }
+        return ChainLink(position: LogPosition(index: last, term: Term(UInt64(selectLink.integer(0)))), checksum: checksum)
     }
 }

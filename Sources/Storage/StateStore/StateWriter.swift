@@ -21,7 +21,7 @@ package final class StateWriter {
     package internal(set) var bytes = 0
     package internal(set) var bytesFree = 0
     /// The most free space that is kept for reuse, however large the file is.
-    let maxSpareBytes = FileSystem.simulated == nil ? Failpoint.limit("ETCLITE_TREE_SPARE_BYTES", otherwise: 1 << 30) : 16 * 4096
+    private let maxSpareBytes = FileSystem.simulated == nil ? Failpoint.limit("ETCLITE_TREE_SPARE_BYTES", otherwise: 1 << 30) : 16 * 4096
     /// Receives each buffer before it is written. The state machine must be recording.
     package var history: HistoryWriter? { didSet { updateHistory() } }
     let stored: StateReader
@@ -434,5 +434,320 @@ package final class StateWriter {
         try saveState.bind(17, Int64(clamping: state.forgetting.upTo))
         try saveState.bind(18, state.clockSteps)
         try saveState.run()
+    }
+}
+
+extension StateWriter {
+    /// Opens a private file, creating it if needed, for writing without a journal or syncs. After an error or a crash
+    /// the file is useless. End with `closeWithoutWriting`.
+    ///
+    /// - Parameter historyEvents: Nil keeps the file's setting.
+    package static func building(_ path: String, historyEvents: Int?) throws(StorageError) -> StateWriter {
+        let ordinary = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
+        let stored = try ordinary.reader().historyEvents()
+        try ordinary.closeAsFile()
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .builder) }
+        return try StateWriter(connection, historyEvents: historyEvents ?? stored, defersCheckpoint: true)
+    }
+
+    /// A reader on the writer's connection, for single-threaded tools.
+    package func reader() throws(StorageError) -> StateReader { try StateReader(connection) }
+
+    /// Closes the database and leaves a single file without a WAL, which any SQLite can open anywhere.
+    package func closeAsFile() throws(StorageError) {
+        let path = connection.path
+        try mapErrors { () throws(SQLiteError) in
+            try connection.checkpoint(.truncate)
+            guard try connection.text("PRAGMA journal_mode=DELETE") == "delete" else {
+                throw SQLiteError(
+                    extendedCode: 5, message: "a reader still has the file open", file: path, sql: "PRAGMA journal_mode")
+            }
+        }
+        connection.close()
+        try FileOperations.remove(path + "-wal")
+        try FileOperations.remove(path + "-shm")
+        try CheckpointMarker(of: path).remove()
+    }
+}
+
+extension StateReader {
+    /// The number of events to retain if the directory does not record one.
+    package static let defaultHistoryEvents = 1000
+    /// Larger stored values are clamped to this.
+    private static let maxHistoryEvents: Int64 = 1_000_000_000
+
+    /// The event history size of the server that wrote the database.
+    package func historyEvents() throws(StorageError) -> Int {
+        // A database that was never flushed to has no value yet.
+        let row = try integers("SELECT history_events, applied_index FROM state", columns: 2)
+        guard let retained = row.first, row.count == 2, row[1] > 0 else { return StateReader.defaultHistoryEvents }
+        return Int(max(0, min(retained, StateReader.maxHistoryEvents)))
+    }
+
+    /// The count and the first and last index of the stored events.
+    package func eventRange() throws(StorageError) -> (count: Int64, first: Int64, last: Int64) {
+        let row = try integers("SELECT count(*), ifnull(min(\"index\"), 0), ifnull(max(\"index\"), 0) FROM events", columns: 3)
+        return row.count == 3 ? (row[0], row[1], row[2]) : (0, 0, 0)
+    }
+
+    /// Describes a gap in the stored events or a mismatch with the v2 index; nil if there is none.
+    ///
+    /// Every change consumes one index and records one event, so the events are consecutive and end at the v2 index.
+    package func findEventProblem(_ state: StateMetadata) throws(StorageError) -> String? {
+        let range = try eventRange()
+        guard range.count > 0 else { return nil }
+        if range.first <= 0 || UInt64(range.last) != state.keysIndex {
+            return "the events end at index \(range.last), but the v2 index is \(state.keysIndex)"
+        }
+        return range.last - range.first + 1 == range.count
+            ? nil : "only \(range.count) events are stored for indexes \(range.first) to \(range.last)"
+    }
+
+    /// The number of nodes and of directories, counted by SQLite.
+    package func counts() throws(StorageError) -> (nodes: UInt64, directories: UInt64) {
+        let row = try integers("SELECT count(*), count(*) FILTER (WHERE dir <> 0) FROM nodes", columns: 2)
+        return row.count == 2 ? (UInt64(max(row[0], 0)), UInt64(max(row[1], 0))) : (0, 0)
+    }
+}
+
+/// Measures the pages that a flush writes, and makes room for them in the page cache.
+extension StateWriter {
+    /// Sizes the page cache for transactions that dirty pages of this size.
+    package func sizeCache(forDirtyBytes bytes: Int, hasLargeDeletion: Bool = false) throws(StorageError) {
+        let pragma =
+            hasLargeDeletion ? ConnectionProfile.streamingCachePragma : ConnectionProfile.stateCachePragma(dirtyBytes: bytes)
+        try mapErrors { () throws(SQLiteError) in try connection.execute(pragma) }
+    }
+
+    /// Returns the size of the pages that `body` writes to the WAL.
+    package func measureWrittenBytes(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Int {
+        _ = connection.takePagesWritten()
+        try body()
+        return connection.takePagesWritten() * 4096
+    }
+}
+
+/// Decides at start-up whether the state database and its WAL belong together, and verifies the whole file if that is in doubt.
+extension StateWriter {
+    /// The reason why a start has to read the whole file.
+    package enum Doubt: Sendable {
+        /// The WAL has lost frames that a checkpoint may have copied. A power loss alone never causes this.
+        case lostCheckpointedFrames
+        /// The WAL is corrupt or was partly copied, and no `CheckpointMarker` tells how far checkpoints had come.
+        case unrecordedCheckpoint
+    }
+
+    /// Nil if the file is consistent with its WAL. The cost depends only on the size of the WAL.
+    ///
+    /// - Parameter probe: Receives a connection, which has built the WAL index. While it is open, the next one reuses that.
+    private static func findDoubt(about path: String, wal: WALFile.Verdict, probe: inout Connection?) -> Doubt? {
+        let marker = CheckpointMarker(of: path)
+        let hasWAL = (FileOperations.size(path + "-wal") ?? 0) > 0
+        guard hasWAL || marker.exists else { return nil }
+        let end = WALFile.committedEnd(path + "-wal", wal)
+        // Run before opening any connection: closing a descriptor releases all of the process's POSIX locks on that file,
+        // including SQLite's.
+        let seemsCopied = hasWAL && !wal.hasOnlyCommits && !marker.hasPosition && WALFile.hasCheckpointedDroppedFrames(path)
+        probe = try? Connection(path, as: .reader)
+        // If the file is unreadable, opening it for writing reports that.
+        guard let probe else { return wal.isCorrupted ? .unrecordedCheckpoint : nil }
+        switch marker.inspect(probe, wal: end) {
+        case .mayBeMixed: return .lostCheckpointedFrames
+        case .consistent:
+            // No power loss corrupts a header. Another program's checkpoint, which the marker does not record, shows in the file.
+            return wal.isCorrupted && end == nil || hasWAL && isAheadOfItsWAL(probe) == true ? .lostCheckpointedFrames : nil
+        case .unknown:
+            return wal.isCorrupted || seemsCopied || hasWAL && isAheadOfItsWAL(probe) != false ? .unrecordedCheckpoint : nil
+        }
+    }
+
+    /// Whether the database file contains a later state than its WAL now shows; nil if it is unreadable without its WAL.
+    ///
+    /// A WAL is synced before a checkpoint and unchanged afterwards, so a power loss cannot cause this. A bit flip in its last
+    /// transaction can, because it looks like a torn write. SQLite drops that transaction, and then mixes older pages from the
+    /// WAL with newer ones from the file.
+    private static func isAheadOfItsWAL(_ connection: Connection) -> Bool? {
+        func applied(_ connection: Connection) -> Int64? { try? connection.integer("SELECT applied_index FROM state") }
+        guard let withWAL = applied(connection) else { return false }
+        guard let file = try? Connection(connection.path, as: .immutable) else { return nil }
+        defer { file.close() }
+        return applied(file).map { $0 > withWAL }
+    }
+
+    /// Verifies a file whose WAL is corrupt or lost, and truncates the WAL. Nothing is repaired.
+    ///
+    /// Every page must have a valid checksum; the state hash and `StateChecksum` show that the pages belong to the same
+    /// transaction.
+    package static func verify(_ path: String) throws(StorageError) {
+        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
+        defer { connection.close() }
+        do { guard try Migrator.requireKnown(connection, Schema.state) > 0 else { return } } catch { throw StorageError(error) }
+        let state: StateMetadata
+        let leftovers = Leftovers()
+        do { state = try StateCheck.run(StateReader(connection), tolerating: leftovers).state } catch {
+            guard case .corrupted(_, let location, let reason) = error, !reason.hasSuffix(StorageError.corruptionRemedy) else {
+                throw error
+            }
+            throw .corrupted(file: path, location: location, reason: "\(reason); \(StorageError.corruptionRemedy)")
+        }
+        leftovers.record(for: path)
+        // On a full disk the WAL stays, and the next start verifies the file again.
+        guard FileOperations.hasSpaceToCheckpoint(at: path) else { return }
+        do {
+            _ = try CheckpointMarker(of: path).checkpoint(connection, .truncate, applied: state.applied.index)
+        } catch .diskFull {} catch { throw error }
+    }
+}
+
+extension StateWriter {
+    /// Seals a new, restored or received file, so that other programs can read and checkpoint it but not write to it.
+    ///
+    /// The WAL is emptied first, because its pages have no checksums. If a reader or a full disk prevents that, the file stays
+    /// usable as it is, and the next truncation of the WAL seals it.
+    private static func seal(_ connection: Connection) throws(StorageError) {
+        guard connection.needsSeal, FileOperations.hasSpaceToCheckpoint(at: connection.path) else { return }
+        do throws(StorageError) {
+            _ = try CheckpointMarker(of: connection.path).checkpoint(connection, .truncate, applied: nil)
+            guard FileOperations.size(connection.path + "-wal") == 0 else { return }
+            try mapErrors { () throws(SQLiteError) in try connection.seal() }
+        } catch .diskFull {} catch { throw error }
+    }
+}
+
+/// Returns unused space to the file system in small steps.
+///
+/// Freed pages go to the freelist and are reused. With `auto_vacuum=INCREMENTAL`, a step moves pages from the end of the file
+/// into free slots, and a checkpoint then truncates the file (sqlite.org/pragma.html#pragma_incremental_vacuum).
+///
+/// For each page, SQLite searches the freelist from its start, so emptying a freelist takes time quadratic in its length: 0.5 ms a
+/// page were measured at 1 GiB. The freelist is therefore kept short (`maxSpareBytes`, `isCompactionAheadOfVacuum`).
+extension StateWriter {
+    /// Under load, free pages are kept for reuse until they exceed both half of the file and this size.
+    private static let spareBytesUnderLoad = 16 << 20
+    /// When idle, the larger of a sixteenth of the file and this size may stay free.
+    private static var spareBytesWhenIdle: Int { FileSystem.simulated == nil ? 1 << 20 : 8 * 4096 }
+    /// A step must be short. On a full disk it must also fit in the existing WAL file, together with the pages that refer to the
+    /// moved ones.
+    private var stepPages: Int { min(256, budget.walBytes / 4096 / 8) }
+
+    /// The free space that stays in the file.
+    private func spareBytes(isIdle: Bool) -> Int {
+        min(maxSpareBytes, isIdle ? max(bytes / 16, Self.spareBytesWhenIdle) : max(bytes / 2, Self.spareBytesUnderLoad))
+    }
+
+    /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does not grow
+    /// meanwhile. Waiting gains nothing if the list is far too long already, as a large v2 deletion may have left it.
+    package func isCompactionAheadOfVacuum() throws(StorageError) -> Bool {
+        let free = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
+        return (1...maxSpareBytes).contains(Int(free ?? 0) * 4096 - maxSpareBytes)
+    }
+
+    /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
+    package func vacuumStep(isIdle: Bool, maxPages: Int = .max) throws(StorageError) -> Bool {
+        try mapErrors { () throws(SQLiteError) in
+            guard let total = try connection.integer("PRAGMA page_count"),
+                let free = try connection.integer("PRAGMA freelist_count")
+            else {
+                return false
+            }
+            (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
+            let spare = spareBytes(isIdle: isIdle) / 4096
+            // Each page that is cut off would have to be saved for the transfer.
+            guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
+            guard !Leftovers.hasPages(connection.path) else { return false }
+            Failpoint.hit("tree.give-back")
+            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
+            return true
+        }
+    }
+
+    /// Runs all vacuum steps now, if at least this much space is free in the file. A full disk only ends it early.
+    package func vacuum(ifFreeBytesReach threshold: Int) throws(StorageError) {
+        let freePages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
+        guard Int(freePages ?? 0) * 4096 >= threshold else { return }
+        do throws(StorageError) {
+            var steps = 0
+            while try vacuumStep(isIdle: true) {
+                steps += 1
+                // The WAL holds eight steps.
+                if steps.isMultiple(of: 8), try !reclaimSpace() { return }
+            }
+            _ = try reclaimSpace()
+        } catch {
+            guard error.writeStall != nil else { throw error }
+        }
+    }
+
+    /// Tells the history what the file now holds. An error is left for the next write to find.
+    private func updateHistory() {
+        guard let history, let timeline = try? stored.timeline(), let bytes = try? connection.bytesInUse() else {
+            return
+        }
+        history.handleStored(state, timeline: timeline, bytes: bytes)
+    }
+
+    /// Stops writes early while a reader blocks the checkpoint. If the disk filled up, the growing WAL could never be
+    /// checkpointed, and no space could ever be reclaimed.
+    private func requireSpaceForBlockedCheckpoint() throws(StorageError) {
+        guard blockedWALBytes > 0, let free = FileOperations.freeBytes(connection.path) else { return }
+        // The log's next checkpoint may need as much space as its WAL.
+        let directory = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(connection.path)))
+        let log = directory.isLogOnStateDisk ? FileOperations.size(directory.log + "-wal") ?? 0 : 0
+        // The next transaction takes its size twice: in the WAL, and in the database file.
+        let transaction = 2 * min(budget.walBytes, 16 << 20)
+        guard try free < checkpointGrowthBytes() + log + transaction + SpaceBudget.headroomBytes else { return }
+        throw .diskFull("\(connection.path): a reader blocks the WAL checkpoint and the disk is nearly full")
+    }
+
+    /// The number of bytes by which a complete checkpoint would extend the database file.
+    package func checkpointGrowthBytes() throws(StorageError) -> Int { try connection.checkpointGrowthBytes() }
+
+    /// Sizes checkpoints and the WAL file by the free space.
+    package func setBudget(_ new: SpaceBudget) throws(StorageError) {
+        guard new != budget else { return }
+        budget = new
+        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(maxWALFileBytes)") }
+    }
+
+    private var maxWALFileBytes: Int { min(2 * budget.walBytes, 64 << 20) }
+
+    /// Whether free pages are waiting to be returned to the file system, which takes space in the WAL.
+    package var needsVacuum: Bool { bytesFree > spareBytes(isIdle: true) }
+
+    package var isWALFileTooLong: Bool { (FileOperations.size(connection.path + "-wal") ?? 0) > maxWALFileBytes }
+
+    /// Calls `truncateWAL` if the checkpoint fits on the disk. Returns true on success.
+    package func reclaimSpace() throws(StorageError) -> Bool { try checkpointIfItFits(truncates: true) }
+
+    /// A checkpoint that cannot fit would only use up the remaining space.
+    func checkpointIfItFits(truncates: Bool) throws(StorageError) -> Bool {
+        if let free = FileOperations.freeBytes(connection.path), try free < checkpointGrowthBytes() { return false }
+        do { return try truncates ? truncateWAL() : checkpointIfDue(force: true) } catch .diskFull { return false } catch {
+            throw error
+        }
+    }
+
+    /// See `LogStore.rescueWAL`. `durable` does not advance, because the database file may be the one that was removed.
+    package func rescueWAL() throws(StorageError) {
+        thaw(because: "a file of the member was removed; see its log")
+        do { _ = try checkpoint(.passive) } catch { guard error.writeStall != nil else { throw error } }
+    }
+
+    /// Checkpoints, and truncates the WAL and the database file. Returns false if a reader blocks that.
+    package func truncateWAL() throws(StorageError) -> Bool {
+        let result = try checkpoint(.truncate, timeoutMilliseconds: 50)
+        guard result.isComplete else { return false }
+        recordCheckpoint(result)
+        try StateWriter.seal(connection)
+        return true
+    }
+}
+
+extension Connection {
+    package func bytesInUse() throws(StorageError) -> Int {
+        try mapErrors { () throws(SQLiteError) in
+            let pages = (try integer("PRAGMA page_count") ?? 0) - (try integer("PRAGMA freelist_count") ?? 0)
+            return Int(pages) * (try pageBytes())
+        }
     }
 }
