@@ -123,9 +123,9 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "OperatorText", "Background", "Fairness", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
-            "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
-            logging, deque,
+            "OperatorText", "Background", "Fairness", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
+            "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "Codec", "History", logging, deque,
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/Background", ["Fairness"] + nio),
@@ -166,9 +166,10 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery", "Proxy", "Replication",
-            "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec", "Manual", logging,
+            "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery", "Proxy",
+            "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog",
+            "StateStore", "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec", "Manual",
+            logging,
         ]
             + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.
@@ -179,8 +180,8 @@ let targets: [Target] = [
     module(
         "Testing/Simulation",
         [
-            "TestDoubles", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
-            "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
+            "TestDoubles", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
+            "StateTransfer", "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
         ]),
     module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", protobuf] + crypto),
     module(
@@ -215,8 +216,8 @@ let targets: [Target] = [
         name: "Utl",
         dependencies: [
             "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
-            "V2Store", "MVCC", "Members",
-            "HTTPTransport", "TLS", "Manual", "History", "Kubernetes", "OperatorText", "Presentation", "Discovery", argumentParser,
+            "V2Store", "MVCC", "Members", "HTTPTransport", "TLS", "Manual", "History", "Kubernetes", "OperatorText",
+            "Presentation", "Discovery", argumentParser,
         ]
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
@@ -232,15 +233,16 @@ let targets: [Target] = [
     tests("MVCCTests", ["TestDoubles", "TestSupport", "MVCC"]),
     tests("CodecTests", ["TestSupport", "Members", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
     tests(
-        "ReplicaCoreTests", ["TestDoubles", "TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
+        "ReplicaCoreTests",
+        ["TestDoubles", "TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
     tests("PresentationTests", ["GoCompat", "Kubernetes", "OperatorText", "Presentation", "History", "MVCC"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests(
         "StorageTests",
         [
-            "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore",
-            "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
+            "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
+            "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
         ]),
     tests(
         "ReplicaRuntimeTests",
@@ -270,12 +272,9 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "TestDoubles", "Background", "GoCompat", "TestSupport", "V3API", "V2API", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime",
-            "HTTPTransport", "EtcdProto",
-            "V2Store",
-            "MVCC", "Auth", "History", "InspectProto", "Codec", "FuzzTargets",
-            protobuf,
-            .product(name: "NIOEmbedded", package: "swift-nio"),
+            "TestDoubles", "Background", "GoCompat", "TestSupport", "V3API", "V2API", "APICommon", "ClientAPI", "ReplicaCore",
+            "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth", "History", "InspectProto", "Codec",
+            "FuzzTargets", protobuf, .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,
         exclude: ["Transcripts"]),
     tests(
@@ -287,8 +286,8 @@ let targets: [Target] = [
     tests(
         "SimulationTests",
         [
-            "TestDoubles", "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore", "SQLite",
-            "Raft", "V2Store", "MVCC", "Codec",
+            "TestDoubles", "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
+            "SQLite", "Raft", "V2Store", "MVCC", "Codec",
         ]),
     tests(
         "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Auth", "Codec"],
@@ -296,8 +295,9 @@ let targets: [Target] = [
     tests(
         "RecoveryTests",
         [
-            "TestDoubles", "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Members", "Codec",
+            "TestDoubles", "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery", "StorageFiles",
+            "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC",
+            "Members", "Codec",
         ]),
     tests(
         "CtlTests",
@@ -310,18 +310,18 @@ let targets: [Target] = [
         "EndToEndTests",
         [
             "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "OperatorText", "Presentation", "EtcdProto", "GRPCTransport",
-            "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery",
-            protobuf,
+            "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "OperatorText", "Presentation", "EtcdProto",
+            "GRPCTransport", "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery", protobuf,
         ] + nio,
         exclude: ["Clients", "Costs/budgets.txt", "Costs/counters.c"]),
     .target(
         name: "FuzzTargets",
         dependencies: [
-            "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport", "PeerTransport",
-            "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles", "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", protobuf,
-            "GoCompat", "Kubernetes", "OperatorText", "Presentation", .product(name: "NIOEmbedded", package: "swift-nio"),
+            "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport",
+            "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles",
+            "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "Codec", protobuf, "GoCompat", "Kubernetes", "OperatorText", "Presentation",
+            .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + nioTLS + certificates,
         path: "Tests/FuzzTargets", swiftSettings: settings),
     program("fuzzer", ["FuzzTargets"], path: "tools/fuzzer"),

@@ -26,7 +26,8 @@ private enum Boundaries {
         if module == "EtcdProto" { return ["Foundation", "FoundationEssentials"] }
         let system: Set<String> = ["Glibc", "Synchronization"]
         if module == "SQLite" || storage.contains(module) { return system }
-        return system.union(["Server", "Ctl"].contains(module) ? ["FoundationEssentials", "Dispatch"] : ["FoundationEssentials"])
+        return system.union(
+            ["Server", "Ctl"].contains(module) ? ["FoundationEssentials", "Dispatch"] : ["FoundationEssentials"])
     }
 }
 

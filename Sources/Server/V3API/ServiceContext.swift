@@ -61,7 +61,9 @@ package final class ServiceContext {
     /// A header with the current revision.
     var header: V3Header { header(kv.revisions.current) }
 
-    package var version: ReportedVersion { ReportedVersion(server: settings.serverVersion, agreed: replica.status.clusterVersion) }
+    package var version: ReportedVersion {
+        ReportedVersion(server: settings.serverVersion, agreed: replica.status.clusterVersion)
+    }
 
     /// The error for a call that requires a leader, if this member knows none. etcd's clients give up on "no leader", so a member
     /// that is out of service sends them on instead.

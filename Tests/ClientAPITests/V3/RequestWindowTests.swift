@@ -9,7 +9,8 @@ import Testing
 struct RequestWindowTests {
     @Test func cancelledLeaseRequestsAreBoundedAndDoNotDelayAnotherHost() throws {
         let (replica, loop) = (FakeReplica(), EmbeddedEventLoop())
-        let service = LeaseService(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let service = LeaseService(
+            ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         func call(from address: String) -> V3Caller {
             let caller = V3Caller(address: Array(address.utf8))
             service.timeToLive(.init(), caller) { _ in }

@@ -142,7 +142,9 @@ package final class V3Caller {
     ///
     /// The wait is withdrawn on cancellation. Without a quorum it lasts for seconds, and `body` retains the request, which the
     /// memory budget no longer counts once its stream is reset.
-    package func catchUp(_ kv: any KVBackend, withdrawingFrom replica: any ReplicaBackend, _ body: @escaping (Unavailable?) -> Void) {
+    package func catchUp(
+        _ kv: any KVBackend, withdrawingFrom replica: any ReplicaBackend, _ body: @escaping (Unavailable?) -> Void
+    ) {
         if isCancelled { return }
         lastWait += 1
         let number = lastWait
