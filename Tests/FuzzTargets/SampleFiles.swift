@@ -14,8 +14,8 @@ package enum SampleFiles {
     private static func write(_ keys: [String], in path: String) throws -> DataDirectory {
         let directory = DataDirectory(path: path)
         try FileManager.default.createDirectory(atPath: directory.history, withIntermediateDirectories: true)
-        let store = try StateWriter(directory.stateDatabase, historyEvents: 10)
-        let machine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let store = try StateWriter(directory.stateDatabase, maxV2Events: 10)
+        let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         let identity = Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz")
         let history = HistoryWriter(directory: directory.history, identity: identity)
         (store.history, machine.isRecording) = (history, true)

@@ -45,8 +45,8 @@ extension FuzzTarget {
 /// The first segment of a cluster, with changes of both stores, made once for each process.
 private let validSegment = Result {
     try withScratchDirectory { path -> (name: String, EditableDatabase) in
-        let store = try StateWriter(path + "/state.db", historyEvents: 10)
-        let machine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let store = try StateWriter(path + "/state.db", maxV2Events: 10)
+        let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         let history = HistoryWriter(
             directory: path, identity: Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz"))
         (store.history, machine.isRecording) = (history, true)

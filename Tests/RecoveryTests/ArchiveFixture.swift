@@ -144,8 +144,8 @@ struct ArchivingMember {
 
     /// Runs the member from its stored state, and closes the segment. Each member flushes at other entries.
     private func apply(upTo end: Int) throws {
-        let store = try StateWriter(directory.stateDatabase, historyEvents: 1000)
-        let machine = try StateMachine(reader: store.reader(), historyEvents: 1000)
+        let store = try StateWriter(directory.stateDatabase, maxV2Events: 1000)
+        let machine = try StateMachine(reader: store.reader(), maxV2Events: 1000)
         let history = HistoryWriter(directory: directory.history, identity: identity)
         (store.history, machine.isRecording) = (history, true)
         for entry in log.entries[Int(machine.applied.index.value)..<end] {

@@ -57,7 +57,7 @@ struct HiddenSchemaTests {
             failure { _ = try SnapshotFile.verify(scratch("snapshot"), cluster: cluster) },
         ]
         let start = [
-            failure { try StateWriter(directory.stateDatabase, historyEvents: 1000).close() },
+            failure { try StateWriter(directory.stateDatabase, maxV2Events: 1000).close() },
             failure { try LogStore(directory.log).close() },
         ]
         return (copies, start, try Check.run(member.path).findings)

@@ -115,7 +115,7 @@ struct HostileFileTests {
         let compacted = try Self.compactedSample.get().copy(to: scratch("cut"))
         try edit(compacted.stateDatabase, sql)
         runAllCommands(compacted.path, scratch)
-        _ = try? StateWriter(compacted.stateDatabase, historyEvents: 1000)
+        _ = try? StateWriter(compacted.stateDatabase, maxV2Events: 1000)
     }
 
     @Test("A huge event history limit is harmless")

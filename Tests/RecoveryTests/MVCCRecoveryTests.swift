@@ -44,8 +44,8 @@ private func makeDirectory(_ path: String, _ stored: [MVCCCommand], unapplied: [
     }
     let log = try LogStore(directory.log)
     try log.write(HardState(term: 1, commit: Index(UInt64(entries.count))), entries)
-    let tree = try StateWriter(directory.stateDatabase, historyEvents: 1000)
-    let stateMachine = try StateMachine(reader: tree.reader(), historyEvents: 1000)
+    let tree = try StateWriter(directory.stateDatabase, maxV2Events: 1000)
+    let stateMachine = try StateMachine(reader: tree.reader(), maxV2Events: 1000)
     for entry in entries.prefix(stored.count) { _ = try stateMachine.apply(entry) }
     try stateMachine.flush(to: tree)
     try log.close()
@@ -173,7 +173,7 @@ struct MVCCCorruptionDetectionTests {
     @Test("An unfinished MVCC compaction passes verification after every step", arguments: [7, 8] as [Int64])
     func unfinishedCompactionPassesVerification(revision: Int64) throws {
         let directory = try makeDirectory(scratch("d"), history + [MVCCCommand.compact(revision: revision)])
-        let tree = try StateWriter(directory.stateDatabase, historyEvents: 1000)
+        let tree = try StateWriter(directory.stateDatabase, maxV2Events: 1000)
         var slices = 0
         repeat {
             try PreparedCopy(

@@ -40,8 +40,8 @@ struct MemberFixture {
         hardState = HardState(term: 5, vote: MemberID(2), commit: commit)
         try FileOperations.makeDirectories(directory.member)
         try LogStore.create(directory.log, identity: Self.identity, hardState: hardState, entries: entries)
-        let writer = try StateWriter(directory.stateDatabase, historyEvents: 1000)
-        let stateMachine = try StateMachine(reader: writer.reader(), historyEvents: 1000)
+        let writer = try StateWriter(directory.stateDatabase, maxV2Events: 1000)
+        let stateMachine = try StateMachine(reader: writer.reader(), maxV2Events: 1000)
         for entry in entries.prefix(applied) { _ = try stateMachine.apply(entry) }
         try stateMachine.flush(to: writer)
         try writer.close()

@@ -17,9 +17,9 @@ struct OfflineRebuildTests {
         let directory = DataDirectory(path: path)
         _ = try directory.openForServing()
         let log = try LogStore(directory.log)
-        let tree = try StateWriter(directory.stateDatabase, historyEvents: 1000)
+        let tree = try StateWriter(directory.stateDatabase, maxV2Events: 1000)
         try Verification.quickCheck(log: log, stateWriter: tree)
-        let applier = try StateMachine(reader: tree.reader(), historyEvents: 1000)
+        let applier = try StateMachine(reader: tree.reader(), maxV2Events: 1000)
         for entry in try log.entries(after: applier.applied.index, limit: .max) { _ = try applier.apply(entry) }
         return (log, tree, applier)
     }

@@ -42,8 +42,8 @@ struct StoreOriginTests {
         let path = try prepareStateDatabase(from: source, origin, &model)
 
         for round in 0..<3 {
-            let store = try StateWriter(path, historyEvents: 1000)
-            let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 1000)
+            let store = try StateWriter(path, maxV2Events: 1000)
+            let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 1000)
             try compare(stateMachine, model)
             for step in 0..<25 {
                 let command =

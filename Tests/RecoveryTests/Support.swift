@@ -38,7 +38,7 @@ struct SampleDirectory {
         var compactedUpTo: UInt64?
         /// Leaves the WAL files without a final checkpoint, as a killed process does.
         var killed = false
-        var historyEvents = 1000
+        var maxV2Events = 1000
         /// If false, the log's WAL has no preallocated space, which every reader would scan.
         var isWALPreallocated = true
     }
@@ -69,8 +69,8 @@ struct SampleDirectory {
             connection.close()
         }
         let log = try LogStore(directory.log)
-        let tree = try StateWriter(directory.stateDatabase, historyEvents: options.historyEvents)
-        let stateMachine = try StateMachine(reader: tree.reader(), historyEvents: options.historyEvents)
+        let tree = try StateWriter(directory.stateDatabase, maxV2Events: options.maxV2Events)
+        let stateMachine = try StateMachine(reader: tree.reader(), maxV2Events: options.maxV2Events)
         var generator = SeededGenerator(seed: options.seed)
         var batch: [LogEntry] = []
         for number in 1...UInt64(options.entries) {

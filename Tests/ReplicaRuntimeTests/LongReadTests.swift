@@ -119,7 +119,7 @@ struct LongReadTests {
 
     @Test("A watch from a distant index gets its event or waits, with no gap and no duplicate")
     func watchOfDistantIndexHasNoGapOrDuplicate() async throws {
-        let host = try await TestReplica(path) { $0.historyEvents = 100_000 }
+        let host = try await TestReplica(path) { $0.maxV2Events = 100_000 }
         try await host.write(.set, "/early", "1")
         let early = try await host.status().keysIndex
         try await fill(host, 5000)
@@ -163,7 +163,7 @@ struct LongReadTests {
 
     @Test("Many keys with the same TTL expire once each, in order and in slices, with other writes in between")
     func massExpiryRunsInSlicesBetweenWrites() async throws {
-        let host = try await TestReplica(path) { $0.historyEvents = 100_000 }
+        let host = try await TestReplica(path) { $0.maxV2Events = 100_000 }
         let stream = try await host.watch("/big", recursive: true, isStream: true)
         let soon = try await host.status().now + 3_000_000_000
         try await fill(host, 4000, expiration: soon)

@@ -24,7 +24,7 @@ struct ConfigFileTests {
             log-outputs: [stdout]
             log-level: debug
             proxy: off
-            history-events: 5000
+            v2-max-events: 5000
             history-retention: 90m
             archive-command: cp %p /a/%f
             max-headers: 10
@@ -45,7 +45,7 @@ struct ConfigFileTests {
         #expect(yaml.configuration.hostWhitelist == ["a", "b"])
         #expect(yaml.configuration.logOutputs == [.standardOutput])
         #expect(yaml.configuration.logLevel == .debug)
-        #expect(yaml.configuration.historyEvents == 5000)
+        #expect(yaml.configuration.maxV2Events == 5000)
         #expect(yaml.configuration.limits.maxHeaders == 10)
         #expect(outcome(#"{"name": "j", "heartbeat-interval": 7}"#).configuration.heartbeatMilliseconds == 7)
     }

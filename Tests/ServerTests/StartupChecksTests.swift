@@ -94,8 +94,8 @@ struct StartupChecksTests {
             ),
             (["--archive-interval=0"], "--archive-interval must be between 1s and 876000h (set to 0)"),
             (
-                ["--history-events=18446744073709551615"],
-                "--history-events must be between 1 and 100000000 (set to 18446744073709551615)"
+                ["--v2-max-events=18446744073709551615"],
+                "--v2-max-events must be between 1 and 100000000 (set to 18446744073709551615)"
             ),
             (
                 ["--advertise-client-urls=http://a:1", "-addr=127.0.0.1:4001"],

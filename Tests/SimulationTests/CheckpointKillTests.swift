@@ -15,9 +15,9 @@ struct CheckpointKillTests {
     func restartNeitherVerifiesNorCheckpoints(calls: UInt64) throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {
             let disk = SimulatedDisk(seed: calls)
-            try StateWriter(Self.path, historyEvents: 1000).close()
-            let store = try StateWriter(Self.path, historyEvents: 1000)
-            let stateMachine = try StateMachine(reader: StateReader(path: Self.path, as: .reader), historyEvents: 1000)
+            try StateWriter(Self.path, maxV2Events: 1000).close()
+            let store = try StateWriter(Self.path, maxV2Events: 1000)
+            let stateMachine = try StateMachine(reader: StateReader(path: Self.path, as: .reader), maxV2Events: 1000)
             for index: UInt64 in 1...400 {
                 var command = Command(.set, TreePath("/key/\(index)"))
                 command.value = [UInt8](repeating: 0x76, count: 500)
@@ -32,7 +32,7 @@ struct CheckpointKillTests {
 
             let size = FileOperations.size(Self.path + "-wal") ?? 0
             let next = try StateWriter(
-                Self.path, historyEvents: 1000, wal: WALFile.inspect(Self.path + "-wal", afterPowerLoss: false))
+                Self.path, maxV2Events: 1000, wal: WALFile.inspect(Self.path + "-wal", afterPowerLoss: false))
             #expect(next.state == store.state && next.durable == .origin)
             #expect(
                 size > 100_000 && FileOperations.size(Self.path + "-wal") == size, "a verification would have emptied the WAL")

@@ -17,9 +17,9 @@ struct PowerLossStartTests {
         private let machine: StateMachine
 
         init() throws {
-            try StateWriter(path, historyEvents: 1000).close()
-            store = try StateWriter(path, historyEvents: 1000)
-            machine = try StateMachine(reader: StateReader(path: path, as: .reader), historyEvents: 1000)
+            try StateWriter(path, maxV2Events: 1000).close()
+            store = try StateWriter(path, maxV2Events: 1000)
+            machine = try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 1000)
         }
 
         func commit(transactions: Int) throws {
@@ -40,7 +40,7 @@ struct PowerLossStartTests {
     private func start() throws -> (doubt: StateWriter.Doubt?, applied: Index, hadGap: Bool) {
         var doubt: StateWriter.Doubt?
         let wal = try WALFile.inspect(Self.path + "-wal", afterPowerLoss: false)
-        let store = try StateWriter(Self.path, historyEvents: 1000, wal: wal) { doubt = $0 }
+        let store = try StateWriter(Self.path, maxV2Events: 1000, wal: wal) { doubt = $0 }
         try store.close()
         try StateWriter.verify(Self.path)
         return (doubt, store.state.applied.index, wal.isCorrupted)
@@ -155,7 +155,7 @@ struct PowerLossStartTests {
             disk.crash("/sim/m", seed: 1, keep: .everything)
             #expect(disk.flip(Self.path + "-wal", at: end + 1000 - (isCheckpointed ? Self.frameBytes : 0), bit: 0))
             var doubt: StateWriter.Doubt?
-            let store = try? StateWriter(Self.path, historyEvents: 1000) { doubt = $0 }
+            let store = try? StateWriter(Self.path, maxV2Events: 1000) { doubt = $0 }
             #expect(doubt == (isCheckpointed ? .lostCheckpointedFrames : nil))
             if !isCheckpointed { #expect(store?.state.applied.index == 20) }
         }

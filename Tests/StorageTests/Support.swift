@@ -83,7 +83,7 @@ struct DiskImage {
 /// A state database with a state machine on top, as the apply thread has them.
 final class StateFixture {
     let path: String
-    let historyEvents: Int
+    let maxV2Events: Int
     private(set) var store: StateWriter
     private(set) var reader: StateReader
     private(set) var stateMachine: StateMachine
@@ -91,14 +91,14 @@ final class StateFixture {
     private var removedHash = StateHash()
     private let maxHashedSubtreeNodes: Int?
 
-    init(_ path: String, historyEvents: Int = 1000, maxHashedSubtreeNodes: Int? = nil) throws {
+    init(_ path: String, maxV2Events: Int = 1000, maxHashedSubtreeNodes: Int? = nil) throws {
         self.path = path
         self.maxHashedSubtreeNodes = maxHashedSubtreeNodes
-        self.historyEvents = historyEvents
-        store = try StateWriter(path, historyEvents: historyEvents)
+        self.maxV2Events = maxV2Events
+        store = try StateWriter(path, maxV2Events: maxV2Events)
         reader = try StateReader(path: path, as: .reader)
         stateMachine = try StateMachine(
-            reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
+            reader: reader, maxV2Events: maxV2Events, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
     }
 
     /// Freezes the write buffer, unless one is already frozen.
@@ -129,11 +129,11 @@ final class StateFixture {
     func restart() throws {
         try flush()
         try store.close()
-        store = try StateWriter(path, historyEvents: historyEvents)
+        store = try StateWriter(path, maxV2Events: maxV2Events)
         reader = try StateReader(path: path, as: .reader)
         let watched = stateMachine.watched
         stateMachine = try StateMachine(
-            reader: reader, historyEvents: historyEvents, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
+            reader: reader, maxV2Events: maxV2Events, maxHashedSubtreeNodes: maxHashedSubtreeNodes)
         stateMachine.watched = watched
     }
 

@@ -52,7 +52,7 @@ struct Listing {
     /// Creates a verified state database at a log index after `index`. Call it once.
     func write(to path: String, after index: Index, member: MemberID, timeline: UInt32) throws(StorageError) -> StateMetadata {
         try importKeys(to: path, at: index.next)
-        let writer = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
+        let writer = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         var buffer = WriteBuffer()
         buffer.members = [Member(id: member, name: "recorder", peerURLs: ["http://localhost:2380"])]
         (buffer.state, buffer.timeline) = (writer.state, timeline)

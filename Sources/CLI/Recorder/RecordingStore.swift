@@ -64,10 +64,10 @@ final class RecordingStore {
         try FileOperations.makeDirectories(directory.transfer)
         log = try LogStore(directory.log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
-        writer = try StateWriter(directory.stateDatabase, historyEvents: StateReader.defaultHistoryEvents)
+        writer = try StateWriter(directory.stateDatabase, maxV2Events: StateReader.defaultMaxV2Events)
         try Verification.quickCheck(log: log, stateWriter: writer)
         reader = try StateReader(path: directory.stateDatabase, as: .reader)
-        machine = try StateMachine(reader: reader, historyEvents: writer.historyEvents, leases: writer.takeLeases())
+        machine = try StateMachine(reader: reader, maxV2Events: writer.maxV2Events, leases: writer.takeLeases())
         machine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: Self.largeDeletionKeys, bytes: Self.maxBufferedBytes))
         let confirmed = max(log.committed, machine.applied.index)
         archiver = ArchiveWorker(

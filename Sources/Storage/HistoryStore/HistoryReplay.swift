@@ -145,7 +145,7 @@ package struct HistoryReplay {
             _ = try base.read { (plain) throws(StorageError) in try BackupFile.unpack(plain, to: path, cancellation) }
         case .storedState: if let stored { try StateCopy.make(of: stored.directory, to: path) }
         }
-        let store = try StateWriter.building(path, historyEvents: stored?.state.historyEvents)
+        let store = try StateWriter.building(path, maxV2Events: stored?.state.maxV2Events)
         guard store.state.applied.index.value == start.index else {
             throw .rejected("the state at index \(start.index) changed while it was copied; stop the server, and try again")
         }

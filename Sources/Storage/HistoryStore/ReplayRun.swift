@@ -40,7 +40,7 @@ final class ReplayRun {
 
     init(_ replay: HistoryReplay, _ store: StateWriter) throws(StorageError) {
         (self.replay, self.store, reader) = (replay, store, try store.reader())
-        machine = try StateMachine(reader: reader, historyEvents: store.historyEvents)
+        machine = try StateMachine(reader: reader, maxV2Events: store.maxV2Events)
         // No member has this ID, so the ranges of transactions are not evaluated.
         machine.localMember = MemberID.none
         start = store.state.applied.index.value

@@ -43,7 +43,7 @@ package enum Compaction {
                     try StateCopy.removeLeftovers(from: target.stateDatabase)
                 }
                 let state = try StateCopy.catchUp(
-                    target.stateDatabase, with: source.log, upTo: source.committed, historyEvents: source.historyEvents,
+                    target.stateDatabase, with: source.log, upTo: source.committed, maxV2Events: source.maxV2Events,
                     progress: progress)
                 Failpoint.hit("compact.tree-made")
                 try ReadOnlyOpen.requireStopped(directory)

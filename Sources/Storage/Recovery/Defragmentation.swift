@@ -16,10 +16,10 @@ package enum Defragmentation {
             defer { directory.unlock(isClean: !directory.endedUncleanly) }
             guard !directory.endedUncleanly, !CorruptionMarker(in: directory).exists else { return nil }
             // Checks that the log and the state database belong together.
-            let historyEvents = try DirectoryReader(directory).historyEvents
+            let maxV2Events = try DirectoryReader(directory).maxV2Events
             let before = FileOperations.size(directory.stateDatabase) ?? 0
             try FileOperations.requireFile(directory.stateDatabase, followLinks: false)
-            let tree = try StateWriter(directory.stateDatabase, historyEvents: historyEvents)
+            let tree = try StateWriter(directory.stateDatabase, maxV2Events: maxV2Events)
             // The checkpoints keep the WAL small, because the disk may be nearly full.
             while try tree.compactStep() { _ = try tree.truncateWAL() }
             while try tree.vacuumStep(isIdle: true) { _ = try tree.truncateWAL() }

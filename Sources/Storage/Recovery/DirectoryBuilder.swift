@@ -136,7 +136,7 @@ package final class DirectoryBuilder {
 
     /// Opens and checks both databases as a server does at startup.
     private func verify() throws(StorageError) {
-        let tree = try StateWriter(partial.stateDatabase, historyEvents: StateReader.defaultHistoryEvents)
+        let tree = try StateWriter(partial.stateDatabase, maxV2Events: StateReader.defaultMaxV2Events)
         let log = try LogStore(partial.log)
         try Verification.quickCheck(log: log, stateWriter: tree)
         try tree.close()

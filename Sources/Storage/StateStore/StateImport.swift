@@ -21,7 +21,7 @@ package final class StateImport {
     private static let maxBufferedBytes = 16 << 20
 
     package init(_ path: String) throws(StorageError) {
-        store = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
+        store = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         reader = try store.reader()
         tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: store.state.hash), index: 0)
         keys = MVCCStore(table: BufferedMVCCTable(reader: reader, store.state.revisions, leases: try reader.leases()))

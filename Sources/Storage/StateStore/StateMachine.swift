@@ -50,7 +50,7 @@ package final class StateMachine {
     private var sampler = DigestSampler()
     private let reader: StateReader
     /// The retained v2 events, on disk or in the write buffers.
-    package private(set) var history: HistoryWindow
+    package private(set) var history: EventWindow
     private var frozenUpTo: LogPosition
     /// The position up to which the state database has all changes.
     package private(set) var flushed: LogPosition
@@ -64,7 +64,7 @@ package final class StateMachine {
     ///     that the removal is fast on this thread. Nil keeps the hash exact at all times.
     ///   - leases: The result of `StateWriter.takeLeases`; nil reads them.
     package init(
-        reader: StateReader, historyEvents: Int, historyBytes: Int = HistoryWindow.defaultMaxBytes,
+        reader: StateReader, maxV2Events: Int, historyBytes: Int = EventWindow.defaultMaxBytes,
         maxHashedSubtreeNodes: Int? = nil, leases: StoredLeases? = nil
     ) throws(StorageError) {
         let (state, leases) = try reader.stateAndLeases(leases)
@@ -81,7 +81,7 @@ package final class StateMachine {
         timeline = try reader.timeline()
         members = try reader.members()
         access = try reader.access()
-        history = try reader.history(maxEvents: historyEvents, maxBytes: historyBytes, keysIndex: state.keysIndex)
+        history = try reader.history(maxEvents: maxV2Events, maxBytes: historyBytes, keysIndex: state.keysIndex)
         earliestExpiration = try reader.earliestExpiration()
         self.reader = reader
     }

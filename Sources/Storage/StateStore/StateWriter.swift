@@ -25,7 +25,7 @@ package final class StateWriter {
     /// Receives each buffer before it is written. The state machine must be recording.
     package var history: HistoryWriter? { didSet { updateHistory() } }
     let stored: StateReader
-    package let historyEvents: Int
+    package let maxV2Events: Int
     private var checksum: StateChecksum
     private var backlog = CheckpointBacklog()
     /// Changed by `setBudget`.
@@ -64,7 +64,7 @@ package final class StateWriter {
     ///     `checkpointIfDue`, so that start-up need not wait.
     ///   - willVerify: Called before the whole file is read.
     package convenience init(
-        _ path: String, historyEvents: Int, wal: WALFile.Verdict? = nil, willVerify: (Doubt) -> Void = { _ in }
+        _ path: String, maxV2Events: Int, wal: WALFile.Verdict? = nil, willVerify: (Doubt) -> Void = { _ in }
     ) throws(StorageError) {
         let verdict = if let wal { wal } else { try WALFile.inspect(path + "-wal", afterPowerLoss: false) }
         var probe: Connection?
@@ -97,14 +97,14 @@ package final class StateWriter {
         } catch {
             throw .failed("\(error)")
         }
-        try self.init(connection, historyEvents: historyEvents, defersCheckpoint: wal?.hasOnlyCommits == true)
+        try self.init(connection, maxV2Events: maxV2Events, defersCheckpoint: wal?.hasOnlyCommits == true)
         // New frames must not be followed by the valid ones that came after the corruption.
         if verdict.isCorrupted { _ = try reclaimSpace() }
     }
 
-    package init(_ connection: Connection, historyEvents: Int, defersCheckpoint: Bool) throws(StorageError) {
+    package init(_ connection: Connection, maxV2Events: Int, defersCheckpoint: Bool) throws(StorageError) {
         self.connection = connection
-        self.historyEvents = historyEvents
+        self.maxV2Events = maxV2Events
         func prepare(_ sql: String) throws(StorageError) -> Statement {
             try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
         }
@@ -419,7 +419,7 @@ package final class StateWriter {
         try saveState.bind(4, Int64(bitPattern: state.keysIndex))
         try saveState.bind(5, text: state.hash.hex)
         try saveState.bind(6, text: state.clusterVersion)
-        try saveState.bind(7, Int64(historyEvents))
+        try saveState.bind(7, Int64(maxV2Events))
         let events =
             try selectEventRange.step() ? (first: selectEventRange.integer(0), last: selectEventRange.integer(1)) : (0, 0)
         selectEventRange.reset()
@@ -441,13 +441,13 @@ extension StateWriter {
     /// Opens a private file, creating it if needed, for writing without a journal or syncs. After an error or a crash
     /// the file is useless. End with `closeWithoutWriting`.
     ///
-    /// - Parameter historyEvents: Nil keeps the file's setting.
-    package static func building(_ path: String, historyEvents: Int?) throws(StorageError) -> StateWriter {
-        let ordinary = try StateWriter(path, historyEvents: StateReader.defaultHistoryEvents)
-        let stored = try ordinary.reader().historyEvents()
+    /// - Parameter maxV2Events: Nil keeps the file's setting.
+    package static func building(_ path: String, maxV2Events: Int?) throws(StorageError) -> StateWriter {
+        let ordinary = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
+        let stored = try ordinary.reader().maxV2Events()
         try ordinary.closeAsFile()
         let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .builder) }
-        return try StateWriter(connection, historyEvents: historyEvents ?? stored, defersCheckpoint: true)
+        return try StateWriter(connection, maxV2Events: maxV2Events ?? stored, defersCheckpoint: true)
     }
 
     /// A reader on the writer's connection, for single-threaded tools.
@@ -472,16 +472,16 @@ extension StateWriter {
 
 extension StateReader {
     /// The number of events to retain if the directory does not record one.
-    package static let defaultHistoryEvents = 1000
+    package static let defaultMaxV2Events = 1000
     /// Larger stored values are clamped to this.
-    private static let maxHistoryEvents: Int64 = 1_000_000_000
+    private static let v2EventLimit: Int64 = 1_000_000_000
 
     /// The event history size of the server that wrote the database.
-    package func historyEvents() throws(StorageError) -> Int {
+    package func maxV2Events() throws(StorageError) -> Int {
         // A database that was never flushed to has no value yet.
         let row = try integers("SELECT history_events, applied_index FROM state", columns: 2)
-        guard let retained = row.first, row.count == 2, row[1] > 0 else { return StateReader.defaultHistoryEvents }
-        return Int(max(0, min(retained, StateReader.maxHistoryEvents)))
+        guard let retained = row.first, row.count == 2, row[1] > 0 else { return StateReader.defaultMaxV2Events }
+        return Int(max(0, min(retained, StateReader.v2EventLimit)))
     }
 
     /// The count and the first and last index of the stored events.

@@ -164,10 +164,10 @@ struct ClusterSnapshotTests {
     @Test(
         "Watches that are open during a snapshot installation receive the missed events, or end if the history no longer has them",
         arguments: [1000, 20_000])
-    func openWatchesCatchUpOrEndAfterSnapshotInstall(historyEvents: Int) throws {
+    func openWatchesCatchUpOrEndAfterSnapshotInstall(maxV2Events: Int) throws {
         let testDir = try TestDirectory()
         // A member that takes three election timeouts to catch up ends its watches.
-        let flags = ["--snapshot-count", "20", "--history-events", "\(historyEvents)", "--election-timeout", "4000"]
+        let flags = ["--snapshot-count", "20", "--v2-max-events", "\(maxV2Events)", "--election-timeout", "4000"]
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags, usesFaultNetwork: true)
         let network = try #require(cluster.network)
         for member in cluster.members { member.environment = LogRetention.environment }
@@ -200,7 +200,7 @@ struct ClusterSnapshotTests {
         network.heal()
         try isolated.awaitLog(Self.appliedSnapshotMessage)
 
-        if historyEvents > 1000 {
+        if maxV2Events > 1000 {
             let event = try #require(try once.nextEvent())
             #expect(event.node?.value == "1" && event.node?.modifiedIndex == missed.node?.modifiedIndex)
             #expect(try others[1].client().put("/never", "now").isSuccess)

@@ -37,7 +37,7 @@ struct RetentionTests {
     @Test("The history stays within its size limit, keeps the newest changes, and has a base for them")
     func sizeLimitKeepsNewestChanges() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: ["--history-max-bytes", "3000000", "--history-events", "1"])
+        let server = try Server(testDir("data"), flags: ["--history-max-bytes", "3000000", "--v2-max-events", "1"])
         let (client, history) = (server.client(), HistoryFiles(of: server))
         for number in 0..<60 {
             try #require(try client.putWithoutEcho("/key", "value \(number) " + value).isSuccess)
@@ -91,7 +91,7 @@ struct RetentionTests {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 64)
         let server = try Server(
-            disk.path + "/data", flags: ["--history-events", "1", "--history-max-bytes", "10000000"],
+            disk.path + "/data", flags: ["--v2-max-events", "1", "--history-max-bytes", "10000000"],
             environment: ["ETCLITE_LOW_DISK_SECONDS": "1"])
         let (client, history) = (server.client(), HistoryFiles(of: server))
         for _ in 0..<100 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
@@ -127,7 +127,7 @@ struct RetentionTests {
     func historyMakesRoomForBackup() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 200)
-        let server = try Server(disk.path + "/data", flags: ["--history-events", "1", "--history-max-bytes", "5000000"])
+        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "1", "--history-max-bytes", "5000000"])
         let history = HistoryFiles(of: server)
         for number in 0..<30 {
             try #require(try server.client().putWithoutEcho("/\(number)", String(repeating: value, count: 10)).isSuccess)

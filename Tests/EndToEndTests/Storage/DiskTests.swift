@@ -81,7 +81,7 @@ struct DiskTests {
     func fullDiskEndsBackupAndDefragmentation() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 400)
-        let server = try Server(disk.path + "/data", flags: ["--history-events", "1", "--history-retention", "0"])
+        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "1", "--history-retention", "0"])
         let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
         let savedPages = { Files.names(server.directory + "/member/transfer") }
         for number in 0..<20 { try #require(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }

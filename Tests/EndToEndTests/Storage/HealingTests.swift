@@ -15,7 +15,7 @@ struct HealingTests {
     /// read.
     private func makeMember(_ flags: [String] = []) throws -> Server {
         let server = try Server(
-            testDir("data"), flags: ["--snapshot-count", "20", "--history-events", "1"] + flags,
+            testDir("data"), flags: ["--snapshot-count", "20", "--v2-max-events", "1"] + flags,
             environment: ["ETCLITE_RETAINED_ENTRIES": "20"])
         try #require(try server.client().put("/precious", Corruption.value).isSuccess)
         try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)
@@ -70,7 +70,7 @@ struct HealingTests {
 
     @Test func readOfBadPageHealsFromCompleteLogWithoutHistory() throws {
         let server = try Server(
-            testDir("data"), flags: ["--history-retention", "0", "--scrub-interval", "0", "--history-events", "1"])
+            testDir("data"), flags: ["--history-retention", "0", "--scrub-interval", "0", "--v2-max-events", "1"])
         try #require(try server.client().put("/precious", Corruption.value).isSuccess)
         try #require(try server.client().put("/later", "1").isSuccess)
         try #require(try V3JSONClient(port: server.port).put("k", "v3") != nil)

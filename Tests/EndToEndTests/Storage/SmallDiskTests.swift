@@ -9,7 +9,7 @@ struct SmallDiskTests {
     func overwritesNeverFillSmallDisk() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 40)
-        let server = try Server(disk.path + "/data", flags: ["--history-events", "10"])
+        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "10"])
         let client = server.client()
         for number in 0..<600 {
             if number == 400 { try Files.write([UInt8](repeating: 1, count: 14 << 20), to: disk.path + "/filler") }
@@ -68,7 +68,7 @@ struct SmallDiskTests {
             disks[name] = disk
         }
         let cluster = try LocalCluster(
-            ["a", "b", "c"], in: testDir, flags: ["--history-events", "10"], directories: disks.mapValues { $0.path + "/data" })
+            ["a", "b", "c"], in: testDir, flags: ["--v2-max-events", "10"], directories: disks.mapValues { $0.path + "/data" })
         try cluster.start()
         let leader = try cluster.leader()
         let full = try #require(cluster.members.first { $0 !== leader })

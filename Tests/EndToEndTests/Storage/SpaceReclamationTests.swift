@@ -78,10 +78,10 @@ struct SpaceReclamationTests {
     /// With a short history, the WAL file stays smaller than the size at which it is checkpointed.
     @Test(
         "Space is reclaimed without data loss even if another process immediately takes the freed space", arguments: [10, 1000])
-    func vacuumCompletesOnDiskThatStaysFull(historyEvents: Int) throws {
+    func vacuumCompletesOnDiskThatStaysFull(maxV2Events: Int) throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 180)
-        let server = try Server(disk.path + "/data", flags: ["--history-events", "\(historyEvents)"])
+        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "\(maxV2Events)"])
         let client = server.client()
         #expect(try client.put("/kept", "1").isSuccess)
         let value = String(repeating: "v", count: 1 << 16)
@@ -91,7 +91,7 @@ struct SpaceReclamationTests {
         try #require(eventually(within: 120) { Files.size(tree + "-wal") == 0 && Files.size(tree) > 600 << 16 })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history.
-        for number in 0..<historyEvents { #expect(try client.put("/small", "\(number)").isSuccess) }
+        for number in 0..<maxV2Events { #expect(try client.put("/small", "\(number)").isSuccess) }
         try #require(try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM change_values").text == "0\n" })
         #expect(
             try eventually(within: 120) {

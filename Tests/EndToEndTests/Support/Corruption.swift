@@ -21,7 +21,7 @@ enum Corruption: CaseIterable {
             if self == .emptyFile { try Files.write([], to: path) }
         case .divergedState:
             // No check of the member's own files can detect this.
-            let store = try StateWriter(path, historyEvents: 1000)
+            let store = try StateWriter(path, maxV2Events: 1000)
             var buffer = WriteBuffer()
             buffer.state = store.state
             buffer.state.revisions.current += 1000

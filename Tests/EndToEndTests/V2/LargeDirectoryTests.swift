@@ -69,7 +69,7 @@ struct LargeDirectoryTests {
     @Test("Thousands of keys expire together on all members while writes continue, without an election")
     func massExpiryCausesNoElection() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--history-events", "100000"])
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--v2-max-events", "100000"])
         try cluster.start()
         let leader = try cluster.leader()
         let keys = Soak.count(2000, soak: 5000)

@@ -111,10 +111,10 @@ struct RestartTests {
         #expect(try watcher.nextEvent()?.node?.modifiedIndex == third)
     }
 
-    @Test("The history holds 1000 events, or --history-events, both before and after a restart", arguments: [nil, 50, 1500])
+    @Test("The history holds 1000 events, or --v2-max-events, both before and after a restart", arguments: [nil, 50, 1500])
     func historyWindowIsPreservedAcrossRestart(events: Int?) throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: events.map { ["--history-events", "\($0)"] } ?? [])
+        let server = try Server(testDir("data"), flags: events.map { ["--v2-max-events", "\($0)"] } ?? [])
         let ledger = Ledger()
         let window = UInt64(events ?? 1000)
         let load = Load(on: server.port, ledger, .init(writers: 16))

@@ -12,7 +12,7 @@ struct V2WatchServiceTests {
 
     init() async throws {
         directory = try TemporaryDirectory()
-        host = try await TestReplica(directory.file("data")) { $0.historyEvents = 10_000 }
+        host = try await TestReplica(directory.file("data")) { $0.maxV2Events = 10_000 }
     }
 
     @Test("A one-shot watch gets only the next event, followed by a flush")
@@ -100,7 +100,7 @@ struct V2WatchServiceTests {
         #expect(future.events.map(\.index) == [6])
         try await host.stop()
 
-        let small = try await TestReplica(directory.file("data")) { $0.historyEvents = 3 }
+        let small = try await TestReplica(directory.file("data")) { $0.maxV2Events = 3 }
         let cleared = try await small.watch("/k", since: 4)
         try await eventually { !cleared.calls.isEmpty }
         #expect(cleared.calls == [.cleared(oldest: 6, index: 8)])

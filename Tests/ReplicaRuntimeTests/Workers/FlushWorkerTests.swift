@@ -19,7 +19,7 @@ struct FlushWorkerTests {
         let data = DataDirectory(path: directory.file("data"))
         _ = try data.openForServing()
         let worker = FlushWorker(
-            store: try StateWriter(data.stateDatabase, historyEvents: 10), directory: data.path, historyEvents: 10,
+            store: try StateWriter(data.stateDatabase, maxV2Events: 10), directory: data.path, maxV2Events: 10,
             fileLock: StateFileLock(),
             mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
             logEvent: { _ in }, fail: { fatalError("\($0)") })
@@ -43,8 +43,8 @@ struct FlushWorkerTests {
         let directory = try TemporaryDirectory()
         let data = DataDirectory(path: directory.file("data"))
         _ = try data.openForServing()
-        let store = try StateWriter(data.stateDatabase, historyEvents: 10)
-        let machine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let store = try StateWriter(data.stateDatabase, maxV2Events: 10)
+        let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         for index: UInt64 in 1...3 {
             let payload = MVCCCodec.encode(
                 index < 3 ? .operation(.put(PutRequest(key: [1], value: [1]))) : .compact(revision: 3), time: 1, client: [],
@@ -53,7 +53,7 @@ struct FlushWorkerTests {
         }
         try store.write(#require(machine.freeze()))
         let worker = FlushWorker(
-            store: store, directory: data.path, historyEvents: 10, fileLock: StateFileLock(),
+            store: store, directory: data.path, maxV2Events: 10, fileLock: StateFileLock(),
             mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
             logEvent: { _ in }, fail: { fatalError("\($0)") })
         worker.revisionPins.hold(2)

@@ -27,7 +27,7 @@ final class ReadPoolTests {
         directory = try TemporaryDirectory()
         let data = DataDirectory(path: directory.file("data"))
         _ = try data.openForServing()
-        store = try StateWriter(data.stateDatabase, historyEvents: 10)
+        store = try StateWriter(data.stateDatabase, maxV2Events: 10)
         // Results count as queued while their receipts exist.
         let receipts = Shared<[LoopMailbox.Receipt]>([])
         mailbox = try LoopMailbox(
@@ -44,7 +44,7 @@ final class ReadPoolTests {
                 run()
             }
         }
-        buffers = try StateMachine(reader: StateReader(path: data.stateDatabase, as: .reader), historyEvents: 10).publishedBuffers
+        buffers = try StateMachine(reader: StateReader(path: data.stateDatabase, as: .reader), maxV2Events: 10).publishedBuffers
         pool = ReadPool(name: "read", maxThreads: 4, environment)
         try pool.resume(buffers)
     }

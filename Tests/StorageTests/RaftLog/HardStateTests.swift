@@ -103,7 +103,7 @@ struct HardStateTests {
         let directory = try TemporaryDirectory()
         let path = directory.file(name)
         func open() throws {
-            if name == "log.db" { try LogStore(path).close() } else { try StateWriter(path, historyEvents: 1).close() }
+            if name == "log.db" { try LogStore(path).close() } else { try StateWriter(path, maxV2Events: 1).close() }
         }
         if name == "log.db" { try LogStore.create(path, identity: Logs.identity) }
         try open()

@@ -60,7 +60,7 @@ struct StateDatabaseShellTests {
         if !isKilled { try fixture.close() }
         try copyFiles()
         _ = try Shell.run(path, command)
-        try StateWriter(path, historyEvents: 1000).close()
+        try StateWriter(path, maxV2Events: 1000).close()
         try StateWriter.verify(path)
         #expect(try dump(path) == rows)
     }
@@ -73,7 +73,7 @@ struct StateDatabaseShellTests {
         _ = try Shell.run(path, command)
         for _ in 1...2 {
             expectCorruption { try StateWriter.verify(path) }
-            expectCorruption { try StateWriter(path, historyEvents: 1000).reader().events(from: 0) { _ in true } }
+            expectCorruption { try StateWriter(path, maxV2Events: 1000).reader().events(from: 0) { _ in true } }
         }
     }
 
@@ -85,7 +85,7 @@ struct StateDatabaseShellTests {
         #expect(!Files.exists(path + "-wal"))
         // A full verification would find this.
         try corruptEvent(200)
-        #expect(try StateWriter(path, historyEvents: 1000).state == fixture.store.state)
+        #expect(try StateWriter(path, maxV2Events: 1000).state == fixture.store.state)
     }
 
     @Test(arguments: [false, true])
@@ -102,7 +102,7 @@ struct StateDatabaseShellTests {
         reader.close()
         // Only a full verification finds this.
         try corruptEvent(200)
-        for _ in 1...2 { expectCorruption { _ = try StateWriter(path, historyEvents: 1000) } }
+        for _ in 1...2 { expectCorruption { _ = try StateWriter(path, maxV2Events: 1000) } }
     }
 
     @Test func walOfUnsealedFileIsKeptAndFileIsSealed() throws {
@@ -113,7 +113,7 @@ struct StateDatabaseShellTests {
         #expect(writer.needsSeal)
         try writer.execute("UPDATE events SET time = 7")
         try DiskImage(of: old).restore(to: path)
-        let store = try StateWriter(path, historyEvents: 1000, wal: WALFile.inspect(path + "-wal"))
+        let store = try StateWriter(path, maxV2Events: 1000, wal: WALFile.inspect(path + "-wal"))
         let killed = directory.file("killed.db")
         try DiskImage(of: path).restore(to: killed)
         try store.close()

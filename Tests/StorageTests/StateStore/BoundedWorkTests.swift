@@ -14,7 +14,7 @@ struct BoundedWorkTests {
 
     init() throws {
         directory = try TemporaryDirectory()
-        fixture = try StateFixture(directory.file("tree.db"), historyEvents: 10_000)
+        fixture = try StateFixture(directory.file("tree.db"), maxV2Events: 10_000)
     }
 
     @discardableResult

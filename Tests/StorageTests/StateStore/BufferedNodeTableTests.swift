@@ -214,7 +214,7 @@ struct BufferedNodeTableTests {
         var dumps: [[String]] = []
         for period in [500, 1, 7, 100] {
             let path = directory.file("tree-\(period).db")
-            let fixture = try StateFixture(path, historyEvents: 60)
+            let fixture = try StateFixture(path, maxV2Events: 60)
             for (number, entry) in entries.enumerated() {
                 _ = try fixture.stateMachine.apply(entry)
                 if number % period == period - 1 {

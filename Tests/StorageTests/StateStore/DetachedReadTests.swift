@@ -123,7 +123,7 @@ struct DetachedReadTests {
         let writer = try Connection(store.path, as: .stateWriter)
         try writer.execute("DELETE FROM revisions WHERE revision = 2")
         writer.close()
-        let machine = try StateMachine(reader: StateReader(path: store.path, as: .pooledReader), historyEvents: 10)
+        let machine = try StateMachine(reader: StateReader(path: store.path, as: .pooledReader), maxV2Events: 10)
         if !isFlushed {
             _ = try machine.apply(LogEntry(index: 2, term: 1, payload: MVCCCodec.encode(put, time: 2, client: [], request: 2)))
         }

@@ -19,7 +19,7 @@ struct ErasurePassTests {
     init() throws {
         directory = try TemporaryDirectory()
         path = directory.file("tree.db")
-        fixture = try StateFixture(path, historyEvents: 1)
+        fixture = try StateFixture(path, maxV2Events: 1)
         try write(0..<600) { _ in String(repeating: "v", count: 4000) }
         try write(600..<700) { String(repeating: $0 % 2 == 0 ? "SECRET" : "public", count: 100) }
         try write(Array(0..<600) + Array(stride(from: 600, to: 700, by: 2))) { _ in nil }

@@ -32,14 +32,14 @@ struct HistoryTests {
     }
 
     @Test("The retained events are found in both write buffers and in the database", arguments: [1, 5, 20, 1000])
-    func retainedEventsAreFoundInBuffersAndDatabase(historyEvents: Int) throws {
-        let fixture = try StateFixture(directory.file("tree.db"), historyEvents: historyEvents)
+    func retainedEventsAreFoundInBuffersAndDatabase(maxV2Events: Int) throws {
+        let fixture = try StateFixture(directory.file("tree.db"), maxV2Events: maxV2Events)
         for number: UInt64 in 1...50 {
             try apply(fixture, .set, TreePath("/k\(number % 5)"))
             if number == 20 { try fixture.flush() }
             if number == 35 { fixture.freeze() }
         }
-        let oldest = UInt64(max(1, 50 - historyEvents + 1))
+        let oldest = UInt64(max(1, 50 - maxV2Events + 1))
         func check(_ context: String) throws {
             for since: UInt64 in 1...50 {
                 let next = since + (8 - since % 5) % 5
@@ -52,40 +52,40 @@ struct HistoryTests {
         try check("in both buffers and the database")
         try fixture.restart()
         try check("after a restart")
-        #expect(try dump(fixture.path).filter { $0.hasPrefix("events") }.count == min(50, historyEvents))
+        #expect(try dump(fixture.path).filter { $0.hasPrefix("events") }.count == min(50, maxV2Events))
     }
 
     @Test("An enlarged window starts at the oldest stored event, and a reduced one at its limit")
     func resizedWindowStartsAtOldestRetainedEvent() throws {
         let path = directory.file("tree.db")
-        let small = try StateFixture(path, historyEvents: 10)
+        let small = try StateFixture(path, maxV2Events: 10)
         for _ in 1...30 { try apply(small, .set, "/k") }
         try small.close()
-        let large = try StateFixture(path, historyEvents: 1_000_000)
+        let large = try StateFixture(path, maxV2Events: 1_000_000)
         #expect(try searchHistory(large, "/k", since: 20) == "cleared 21")
         #expect(try searchHistory(large, "/k", since: 21) == "set /k 21")
         for _ in 31...60 { try apply(large, .set, "/k") }
         #expect(try searchHistory(large, "/k", since: 21) == "set /k 21")
         try large.close()
-        let smaller = try StateFixture(path, historyEvents: 5)
+        let smaller = try StateFixture(path, maxV2Events: 5)
         #expect(try searchHistory(smaller, "/k", since: 55) == "cleared 56")
         #expect(try searchHistory(smaller, "/k", since: 56) == "set /k 56")
     }
 
     @Test("A window of 1,000 events, as in etcd, and one of a million give the same results", arguments: [1_000, 1_000_000])
-    func defaultAndLargeWindowsGiveSameResults(historyEvents: Int) throws {
-        let fixture = try StateFixture(directory.file("tree.db"), historyEvents: historyEvents)
+    func defaultAndLargeWindowsGiveSameResults(maxV2Events: Int) throws {
+        let fixture = try StateFixture(directory.file("tree.db"), maxV2Events: maxV2Events)
         for number in 1...3000 {
             try apply(fixture, .set, TreePath(number == 2500 ? "/rare" : "/k\(number % 7)"))
             if number % 700 == 0 { try fixture.flush() }
         }
-        let oldest = UInt64(max(1, 3000 - historyEvents + 1))
+        let oldest = UInt64(max(1, 3000 - maxV2Events + 1))
         #expect(try searchHistory(fixture, "/rare", since: oldest) == "set /rare 2500")
         #expect(try searchHistory(fixture, "/", recursive: true, since: oldest) == "set /k\(oldest % 7) \(oldest)")
         if oldest > 1 { #expect(try searchHistory(fixture, "/rare", since: oldest - 1) == "cleared \(oldest)") }
         try fixture.restart()
         #expect(try searchHistory(fixture, "/rare", since: oldest) == "set /rare 2500")
-        if historyEvents > 3000 { #expect(try searchHistory(fixture, "/k1", since: 1) == "set /k1 1") }
+        if maxV2Events > 3000 { #expect(try searchHistory(fixture, "/k1", since: 1) == "set /k1 1") }
     }
 
     @Test(
@@ -116,7 +116,7 @@ struct HistoryTests {
 
     @Test("Stored events equal the applied ones", arguments: 1...5)
     func storedEventsEqualAppliedEvents(seed: UInt64) throws {
-        let fixture = try StateFixture(directory.file("tree.db"), historyEvents: 100_000)
+        let fixture = try StateFixture(directory.file("tree.db"), maxV2Events: 100_000)
         var source = CommandSource(seed: seed)
         var events: [Event] = []
         for _ in 0..<300 {
@@ -139,7 +139,7 @@ struct HistoryTests {
     @Test("Random history searches agree with a list of all events", arguments: Soak.seeds(2, soak: 6))
     func randomHistorySearchesAgreeWithModel(seed: UInt64) throws {
         let limit = 80
-        let fixture = try StateFixture(directory.file("tree.db"), historyEvents: limit)
+        let fixture = try StateFixture(directory.file("tree.db"), maxV2Events: limit)
         var source = CommandSource(seed: seed &+ 100)
         var events: [Event] = []
         for step in 0..<400 {
@@ -197,9 +197,9 @@ struct HistoryBytesTests {
     @Test("Large values shrink the window to at least one event, independently of flushes and restarts", arguments: [1, 3, 1000])
     func sizeLimitIsIndependentOfFlushesAndRestarts(flushEvery: Int) throws {
         let path = directory.file("tree.db")
-        let store = try StateWriter(path, historyEvents: 1000)
+        let store = try StateWriter(path, maxV2Events: 1000)
         func open() throws -> StateMachine {
-            try StateMachine(reader: StateReader(path: path, as: .reader), historyEvents: 1000, historyBytes: 100_000)
+            try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 1000, historyBytes: 100_000)
         }
         var stateMachine = try open()
         var oldest: [UInt64] = []
@@ -229,13 +229,13 @@ struct HistoryBytesTests {
     @Test("Stored events beyond the limit are trimmed by the next flush")
     func excessEventsAreTrimmedByNextFlush() throws {
         let path = directory.file("tree.db")
-        let store = try StateWriter(path, historyEvents: 1000)
+        let store = try StateWriter(path, maxV2Events: 1000)
         let reader = try StateReader(path: path, as: .reader)
-        let before = try StateMachine(reader: reader, historyEvents: 1000)
+        let before = try StateMachine(reader: reader, maxV2Events: 1000)
         for _ in 1...50 { try apply(before, bytes: 4_000) }
         try before.flush(to: store)
         #expect(try reader.eventRange().count == 50)
-        let after = try StateMachine(reader: reader, historyEvents: 1000, historyBytes: 100_000)
+        let after = try StateMachine(reader: reader, maxV2Events: 1000, historyBytes: 100_000)
         #expect(after.history.oldest == 39)
         try apply(after, bytes: 1)
         try after.flush(to: store)

@@ -21,7 +21,7 @@ struct SpaceTests {
 
     /// Writes 8 MiB of values and deletes nearly all of them.
     private func makeMostlyFreeDatabase() throws -> StateFixture {
-        let fixture = try StateFixture(path, historyEvents: 1)
+        let fixture = try StateFixture(path, maxV2Events: 1)
         for index in UInt64(1)...2048 {
             _ = try fixture.stateMachine.apply(Logs.entry(index, value: Array(repeating: UInt8(ascii: "v"), count: 4096)))
             if index % 512 == 0 { try fixture.flush() }

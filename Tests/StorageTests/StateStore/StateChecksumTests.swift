@@ -77,7 +77,7 @@ struct StateChecksumTests {
         #expect(try reader.integer("SELECT applied_index FROM state") == 12)
         #expect(try reader.integer("SELECT count(*) FROM members") == 2)
         reader.close()
-        try requireCorruption("table state, checksum", of: crashed) { _ = try StateWriter(crashed, historyEvents: 1000) }
+        try requireCorruption("table state, checksum", of: crashed) { _ = try StateWriter(crashed, maxV2Events: 1000) }
         try requireCorruption("table state, checksum", of: crashed) { try StateWriter.verify(crashed) }
     }
 
@@ -94,7 +94,7 @@ struct StateChecksumTests {
     func modifiedMetadataIsDetectedAtStart(sql: String) throws {
         try makeSmallDatabase().close()
         try edit(sql)
-        try requireCorruption("table state, checksum") { _ = try StateWriter(path, historyEvents: 1000) }
+        try requireCorruption("table state, checksum") { _ = try StateWriter(path, maxV2Events: 1000) }
         try requireCorruption("table state, checksum") { try StateWriter.verify(path) }
         try requireCorruption("table state, checksum") { _ = try StateReader(path: path, as: .reader).state() }
     }
@@ -103,13 +103,13 @@ struct StateChecksumTests {
     func gapInEventsIsFoundByFullVerification() throws {
         try makeSmallDatabase().close()
         try edit("DELETE FROM events WHERE \"index\" = 5")
-        _ = try StateWriter(path, historyEvents: 1000)
+        _ = try StateWriter(path, maxV2Events: 1000)
         try requireCorruption("table events") { try StateWriter.verify(path) }
     }
 
     @Test("The checksum stays valid across flushes of members, keys, trimmed events and empty entries")
     func checksumStaysValidAcrossFlushes() throws {
-        let fixture = try StateFixture(path, historyEvents: 5)
+        let fixture = try StateFixture(path, maxV2Events: 5)
         try add(Self.one, to: fixture)
         try fixture.restart()
         for round in 0..<8 {

@@ -78,7 +78,7 @@ struct StateWriterTests {
         let connection = try Connection(path, as: .stateWriter)
         _ = try Migrator.migrate(connection, Schema.state, upTo: 1)
         connection.close()
-        #expect(try StateWriter(path, historyEvents: 10).state == StateMetadata())
+        #expect(try StateWriter(path, maxV2Events: 10).state == StateMetadata())
     }
 
     @Test("A file that has lost its state row is corrupt, not new")
@@ -87,7 +87,7 @@ struct StateWriterTests {
         let connection = try Connection(path, as: .stateWriter)
         try connection.execute("DELETE FROM state")
         connection.close()
-        let error = try #require(throws: StorageError.self) { try StateWriter(path, historyEvents: 10) }
+        let error = try #require(throws: StorageError.self) { try StateWriter(path, maxV2Events: 10) }
         #expect(error.description.contains("table state"))
     }
 
@@ -98,7 +98,7 @@ struct StateWriterTests {
         try connection.execute("INSERT INTO schema_migrations VALUES (99, 'future', '')")
         connection.close()
         for open in [
-            { _ = try StateWriter(self.path, historyEvents: 10) }, { _ = try StateReader(path: self.path, as: .reader) },
+            { _ = try StateWriter(self.path, maxV2Events: 10) }, { _ = try StateReader(path: self.path, as: .reader) },
         ] {
             let error = try #require(throws: StorageError.self) { try open() }
             guard case .rejected(let text) = error, text.contains("99"), text.contains(path) else {
@@ -165,7 +165,7 @@ struct StateWriterTests {
             try image.restore(to: copy)
             if try WALFile.inspect(copy + "-wal").isCorrupted { continue }
             do {
-                let store = try StateWriter(copy, historyEvents: 1000)
+                let store = try StateWriter(copy, maxV2Events: 1000)
                 let reader = try StateReader(path: copy, as: .reader)
                 #expect(try StateSummary(reader).hash == reader.state().hash, "frame \(frame + 1) of \(frames)")
                 reader.close()
@@ -217,7 +217,7 @@ struct StateWriterTests {
             image.wal[32 + 24 + 1000] ^= 1
             try image.restore(to: copy)
             do {
-                let store = try StateWriter(copy, historyEvents: 1000)
+                let store = try StateWriter(copy, maxV2Events: 1000)
                 let reader = try StateReader(path: copy, as: .reader)
                 #expect(try StateSummary(reader).hash == reader.state().hash, "page \(page.lowerBound / 4096 + 1)")
                 reader.close()

@@ -42,8 +42,8 @@ struct V2AuthTablesTests {
     func usersAndRolesSurviveRestartAndAppearInView() throws {
         var expected = V2AuthStore()
         do {
-            let store = try StateWriter(path, historyEvents: 10)
-            let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 10)
+            let store = try StateWriter(path, maxV2Events: 10)
+            let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
             for (position, command) in Self.commands.enumerated() {
                 _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
                 _ = expected.apply(command)
@@ -53,9 +53,9 @@ struct V2AuthTablesTests {
             #expect(stateMachine.access == expected)
             try store.close()
         }
-        let store = try StateWriter(path, historyEvents: 10)
+        let store = try StateWriter(path, maxV2Events: 10)
         #expect(try store.reader().access() == expected)
-        #expect(try StateMachine(reader: store.reader(), historyEvents: 10).access == expected)
+        #expect(try StateMachine(reader: store.reader(), maxV2Events: 10).access == expected)
         try store.close()
         let rows = try Shell.run(
             path, "SELECT user || ' ' || role || ' ' || ifnull(type || ' ' || pattern, '-') FROM v2_permissions ORDER BY 1")
@@ -73,8 +73,8 @@ struct V2AuthTablesTests {
         ])
     func externallyModifiedRowFailsNextStart(sql: String) throws {
         do {
-            let store = try StateWriter(path, historyEvents: 10)
-            let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 10)
+            let store = try StateWriter(path, maxV2Events: 10)
+            let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
             for (position, command) in Self.commands.enumerated() {
                 _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
             }
@@ -85,13 +85,13 @@ struct V2AuthTablesTests {
         try connection.execute(sql)
         try connection.checkpoint(.truncate)
         connection.close()
-        #expect(throws: StorageError.self) { try StateWriter(path, historyEvents: 10) }
+        #expect(throws: StorageError.self) { try StateWriter(path, maxV2Events: 10) }
     }
 
     @Test("A permission revoked before an entry is applied denies that entry")
     func permissionIsCheckedAtApplyTime() throws {
-        let store = try StateWriter(":memory:", historyEvents: 10)
-        let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let store = try StateWriter(":memory:", maxV2Events: 10)
+        let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         for (position, command) in Self.commands.enumerated() { _ = try stateMachine.apply(entry(UInt64(position) + 1, command)) }
         var index: UInt64 = 5
         func outcome(_ make: (UInt64) -> LogEntry) throws -> AppliedOutcome {

@@ -33,8 +33,8 @@ struct V3AuthTablesTests {
     }
 
     private func fill() throws {
-        let store = try StateWriter(path, historyEvents: 10)
-        let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let store = try StateWriter(path, maxV2Events: 10)
+        let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         for (position, command) in Self.commands.enumerated() {
             _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
             if position % 3 == 0 { try stateMachine.flush(to: store) }
@@ -48,10 +48,10 @@ struct V3AuthTablesTests {
         try fill()
         var expected = V3AuthStore()
         for command in Self.commands { _ = expected.apply(command) }
-        let store = try StateWriter(path, historyEvents: 10)
+        let store = try StateWriter(path, maxV2Events: 10)
         #expect(try store.reader().access().v3 == expected)
         #expect(
-            try StateMachine(reader: store.reader(), historyEvents: 10).access
+            try StateMachine(reader: store.reader(), maxV2Events: 10).access
                 == V2AuthStore(isEnabled: false, users: [], roles: [], v3: expected))
         try store.close()
         let rows = try Shell.run(path, "SELECT * FROM v3_permissions ORDER BY user, type")
@@ -72,13 +72,13 @@ struct V3AuthTablesTests {
         try connection.execute(sql)
         try connection.checkpoint(.truncate)
         connection.close()
-        #expect(throws: StorageError.self) { try StateWriter(path, historyEvents: 10) }
+        #expect(throws: StorageError.self) { try StateWriter(path, maxV2Events: 10) }
     }
 
     @Test("Only root may change auth, checked at apply time; logging in does not require root")
     func onlyRootChangesAuthButLoginNeedsNoRoot() throws {
-        let store = try StateWriter(":memory:", historyEvents: 10)
-        let stateMachine = try StateMachine(reader: store.reader(), historyEvents: 10)
+        let store = try StateWriter(":memory:", maxV2Events: 10)
+        let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         for (position, command) in Self.commands.enumerated() { _ = try stateMachine.apply(entry(UInt64(position) + 1, command)) }
         var index = UInt64(Self.commands.count)
         func isDenied(_ command: V3AuthCommand, _ client: String) throws -> Bool {

@@ -15,7 +15,7 @@ struct ValueLogTests {
 
     init() throws {
         directory = try TemporaryDirectory()
-        fixture = try StateFixture(directory.file("tree.db"), historyEvents: 5)
+        fixture = try StateFixture(directory.file("tree.db"), maxV2Events: 5)
     }
 
     private func apply(_ command: Command) throws {

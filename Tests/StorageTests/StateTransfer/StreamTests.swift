@@ -22,7 +22,7 @@ final class StreamTests {
 
     init() throws {
         directory = try TemporaryDirectory()
-        fixture = try StateFixture(directory.file("tree.db"), historyEvents: 5)
+        fixture = try StateFixture(directory.file("tree.db"), maxV2Events: 5)
         file = directory.file("backup.db")
         try write(1...100)
     }
@@ -261,7 +261,7 @@ final class StreamTests {
             CREATE VIEW mine AS SELECT * FROM backup
             """)
         connection.close()
-        let store = try StateWriter(fixture.path, historyEvents: 5)
+        let store = try StateWriter(fixture.path, maxV2Events: 5)
         let frozen = try #require(try store.freeze(savingIn: directory.path))
         try stream(frozen).write(to: file)
         #expect(try BackupFile.verify(file).applied.index == 100)

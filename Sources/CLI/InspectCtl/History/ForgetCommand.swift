@@ -114,7 +114,7 @@ struct ForgetCommand {
             console.line("  the v3 revisions that are not compacted; first run: etclitectl compaction \(position.revision)")
         }
         if statuses.values.contains(where: { $0.oldestEvent > 0 && $0.oldestEvent <= position.keysIndex }) {
-            console.line("  the v2 events that are kept for watches, until --history-events newer ones replace them")
+            console.line("  the v2 events that are kept for watches, until --v2-max-events newer ones replace them")
         }
         console.line("  every backup and saved snapshot, and the disks of removed members")
         for member in members {

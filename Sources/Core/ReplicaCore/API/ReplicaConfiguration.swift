@@ -38,7 +38,7 @@ package struct ReplicaConfiguration: Sendable {
     /// The number of entries that a log compaction keeps for lagging members.
     package var retainedEntries = LogCompactionPolicy.defaultRetainedEntries
     /// The number of v2 events retained for watches with a past `waitIndex`.
-    package var historyEvents = 1000
+    package var maxV2Events = 1000
     /// The limit for pending proposals. Further ones wait.
     package var maxPendingProposals = 16384
     /// The limit for the payloads of pending proposals. A single proposal may be larger. Not above

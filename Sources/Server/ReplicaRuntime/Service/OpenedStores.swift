@@ -64,7 +64,7 @@ struct OpenedStores: @unchecked Sendable {
             )
         }
         let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
-        let stateWriter = try StateWriter(directory.stateDatabase, historyEvents: configuration.historyEvents, wal: wal) { _ in
+        let stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: configuration.maxV2Events, wal: wal) { _ in
             logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
         }
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
@@ -73,8 +73,8 @@ struct OpenedStores: @unchecked Sendable {
         let stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         if configuration.forbidsV2Keys { try requireNoV2Keys(in: stateReader) }
         let stateMachine = try StateMachine(
-            reader: stateReader, historyEvents: configuration.historyEvents,
-            historyBytes: HistoryWindow.byteLimit(quota: configuration.quotaBytes),
+            reader: stateReader, maxV2Events: configuration.maxV2Events,
+            historyBytes: EventWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.maxResponseBytes = configuration.maxResponseBytes
         stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }

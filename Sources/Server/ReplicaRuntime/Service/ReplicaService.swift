@@ -71,7 +71,7 @@ package final class ReplicaService: @unchecked Sendable {
                 loop.execute { [service] in service?.files.handle(error) }
             }
             let threads = ReplicaThreads(
-                opened, in: service.files.directory, historyEvents: configuration.historyEvents, fileLock: service.files.fileLock,
+                opened, in: service.files.directory, maxV2Events: configuration.maxV2Events, fileLock: service.files.fileLock,
                 scrubber: scrubber, history: history, mailbox: mailbox, logEvent: logEvent, fail: fail)
             (service.queues.threads, service.files.threads) = (threads, threads)
             service.network.start(

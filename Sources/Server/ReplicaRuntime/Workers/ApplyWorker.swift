@@ -62,7 +62,7 @@ final class ApplyWorker: @unchecked Sendable {
     private var stateMachine: StateMachine
     private var reader: StateReader
     private let statePath: String
-    private let historyEvents: Int
+    private let maxV2Events: Int
     let flushWorker: FlushWorker
     private let v2ScanWorker: V2ScanWorker
     let readPools: ReadPools
@@ -114,13 +114,13 @@ final class ApplyWorker: @unchecked Sendable {
     }
 
     init(
-        stateMachine: StateMachine, reader: StateReader, statePath: String, historyEvents: Int, flushWorker: FlushWorker,
+        stateMachine: StateMachine, reader: StateReader, statePath: String, maxV2Events: Int, flushWorker: FlushWorker,
         v2ScanWorker: V2ScanWorker, mailbox: LoopMailbox, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.stateMachine = stateMachine
         self.reader = reader
         self.statePath = statePath
-        self.historyEvents = historyEvents
+        self.maxV2Events = maxV2Events
         self.flushWorker = flushWorker
         self.v2ScanWorker = v2ScanWorker
         self.mailbox = mailbox
@@ -348,7 +348,7 @@ final class ApplyWorker: @unchecked Sendable {
         reader = try StateReader(path: statePath, as: .reader)
         let old = stateMachine
         stateMachine = try StateMachine(
-            reader: reader, historyEvents: historyEvents, historyBytes: stateMachine.history.maxBytes,
+            reader: reader, maxV2Events: maxV2Events, historyBytes: stateMachine.history.maxBytes,
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
         (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localMember) = (
             old.watched, old.wantsPrevious, old.localMember

@@ -33,7 +33,7 @@ final class FlushWorker: @unchecked Sendable {
     let backlog = Mutex(0.0)
     private var store: StateWriter
     private let directory: String
-    private let historyEvents: Int
+    private let maxV2Events: Int
     let readerGuard: LongReaderGuard
     private let presence: Mutex<FilePresence>
     /// The files of the state database that is open. Callable from any thread.
@@ -89,13 +89,13 @@ final class FlushWorker: @unchecked Sendable {
 
     /// - Parameter directory: the data directory's path.
     init(
-        store: StateWriter, directory: String, historyEvents: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
+        store: StateWriter, directory: String, maxV2Events: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         handoff = FlushHandoff(to: inbox)
         self.store = store
         self.directory = directory
-        self.historyEvents = historyEvents
+        self.maxV2Events = maxV2Events
         readerGuard = LongReaderGuard(file: DataDirectory(path: directory).stateDatabase, logEvent: logEvent)
         presence = Mutex(FilePresence(database: DataDirectory(path: directory).stateDatabase))
         // Checkpoint what the previous run left in the WAL. No caller waits for this.
@@ -386,7 +386,7 @@ final class FlushWorker: @unchecked Sendable {
             do {
                 try fileLock.withLock(swap)
                 let history = store.history
-                store = try StateWriter(path, historyEvents: historyEvents)
+                store = try StateWriter(path, maxV2Events: maxV2Events)
                 store.history = history
                 break
             } catch {

@@ -20,12 +20,12 @@ final class ReplicaThreads: Sendable {
     private let flushThread: WorkerThread
 
     init(
-        _ opened: OpenedStores, in directory: DataDirectory, historyEvents: Int, fileLock: StateFileLock, scrubber: Scrubber,
+        _ opened: OpenedStores, in directory: DataDirectory, maxV2Events: Int, fileLock: StateFileLock, scrubber: Scrubber,
         history: HistorySettings, mailbox: LoopMailbox,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         let flushWorker = FlushWorker(
-            store: opened.stateWriter, directory: directory.path, historyEvents: historyEvents, fileLock: fileLock,
+            store: opened.stateWriter, directory: directory.path, maxV2Events: maxV2Events, fileLock: fileLock,
             mailbox: mailbox, logEvent: logEvent,
             fail: fail)
         self.scrubber = scrubber
@@ -41,7 +41,7 @@ final class ReplicaThreads: Sendable {
         opened.stateMachine.localMember = opened.log.identity.member
         let applyWorker = ApplyWorker(
             stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
-            historyEvents: historyEvents, flushWorker: flushWorker, v2ScanWorker: scanWorker, mailbox: mailbox, fail: fail)
+            maxV2Events: maxV2Events, flushWorker: flushWorker, v2ScanWorker: scanWorker, mailbox: mailbox, fail: fail)
         scanWorker.register = { [weak applyWorker] in applyWorker?.submit(.resumeWatch($0)) }
         scanWorker.readWithoutFile = { [weak applyWorker] in applyWorker?.submit(.read($0)) }
         let log = LogWriter(

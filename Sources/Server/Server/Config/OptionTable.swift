@@ -7,7 +7,7 @@ enum OptionTable {
 
     /// The flags that no etcd has.
     static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
-        "history-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
+        "v2-max-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
         "open-v2-keys", "open-v3-keys", "import-etcd-dry-run",
     ])
 
@@ -57,7 +57,7 @@ enum OptionTable {
             "listen-metrics-urls", .urls, "", in: .member,
             "Additional URLs to listen on that serve only /metrics, /health, /livez and /readyz."),
         Option(
-            "history-events", .unsigned(.uint), "1000", in: .member,
+            "v2-max-events", .unsigned(.uint), "1000", in: .member,
             "Number of past v2 events to retain for watches with waitIndex."),
         Option(
             "import-etcd", .boolean, "false", in: .member,

@@ -98,7 +98,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     package var slowRequests = SlowRequestThresholds()
     package var featureGates: [FeatureGateState] = []
     /// The number of past v2 events retained for watches.
-    package var historyEvents = 1000
+    package var maxV2Events = 1000
     package var history = HistorySettings()
     package var tokens = TokenOptions()
     /// The TTL of an unused simple token.
@@ -273,7 +273,7 @@ extension ServerConfiguration {
         if slowUnary > 0 { slowRequests.unaryNanoseconds = slowUnary }
         featureGates = FeatureGates.states(settings)
         logFormat = Self.logFormat(settings)
-        historyEvents = count("history-events")
+        maxV2Events = count("v2-max-events")
         history.maxBytes = settings.isGiven("history-max-bytes") ? count("history-max-bytes") : nil
         history.retention = GoLiteral.duration(text("history-retention")) ?? 0
         // No space at all turns the history off too.

@@ -143,7 +143,7 @@ enum StartupChecks {
             throw .verification("--memory-budget must be between 16 MiB and 1 PiB; give it in bytes, such as 1073741824")
         }
         let bounds: [(name: String, values: ClosedRange<UInt64>)] = [
-            ("history-events", 1...100_000_000),
+            ("v2-max-events", 1...100_000_000),
             ("max-connections", 1...1_000_000),
             ("max-request-body-bytes", 1...(1 << 30)),
             ("max-header-bytes", 1024...(1 << 26)),

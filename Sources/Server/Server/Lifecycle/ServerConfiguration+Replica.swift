@@ -11,7 +11,7 @@ extension ServerConfiguration {
     func configure(_ settings: inout ReplicaConfiguration) {
         settings.snapshotCount = snapshotCount
         settings.slowApplyNanoseconds = slowRequests.applyNanoseconds
-        settings.historyEvents = historyEvents
+        settings.maxV2Events = maxV2Events
         // In etcd, 0 selects the default.
         if tokenSeconds > 0 { settings.tokenSeconds = tokenSeconds }
         settings.maxPendingProposals = limits.maxPendingProposals

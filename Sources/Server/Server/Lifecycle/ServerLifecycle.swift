@@ -331,7 +331,7 @@ final class ServerLifecycle: @unchecked Sendable {
         }
         func openRepairingLog() throws(StorageError) -> ReplicaService {
             guard configuration.healsAutomatically else { return try open() }
-            return try LogRepair(directory).repairing(open, historyEvents: settings.historyEvents) {
+            return try LogRepair(directory).repairing(open, maxV2Events: settings.maxV2Events) {
                 Logger(label: "healing").warning("\($0)")
             }
         }

@@ -135,7 +135,7 @@ package struct RecordedStore {
         let parts = files.history.parts.filter { $0.end > base?.mark.index ?? 0 }
         guard parts.reduce(0, { $0 + (FileOperations.size($1.segment.path) ?? 0) }) <= maxReplayedBytes else { return nil }
         let reader =
-            if let base { try base.openVerified() } else { try StateWriter(":memory:", historyEvents: 0).reader() }
+            if let base { try base.openVerified() } else { try StateWriter(":memory:", maxV2Events: 0).reader() }
         let recorder = try TailRecorder(reader)
         let machine = recorder.machine
         for part in parts {
@@ -160,7 +160,7 @@ private struct TailRecorder {
     private let start: StateMark
 
     init(_ reader: StateReader) throws(StorageError) {
-        let machine = try StateMachine(reader: reader, historyEvents: StateReader.defaultHistoryEvents)
+        let machine = try StateMachine(reader: reader, maxV2Events: StateReader.defaultMaxV2Events)
         machine.isRecording = true
         (self.machine, self.reader, start) = (machine, reader, StateMark(machine.state))
     }

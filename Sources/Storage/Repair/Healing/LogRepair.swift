@@ -22,12 +22,12 @@ package struct LogRepair {
 
     /// Runs `open`, which opens the stores, and repairs the log if that is requested or necessary. The caller holds the
     /// directory's lock.
-    package func repairing<Value>(_ open: () throws(StorageError) -> Value, historyEvents: Int, warn: (String) -> Void)
+    package func repairing<Value>(_ open: () throws(StorageError) -> Value, maxV2Events: Int, warn: (String) -> Void)
         throws(StorageError) -> Value
     {
         func repair() -> Bool {
             do {
-                let index = try rewrite(historyEvents: historyEvents)
+                let index = try rewrite(maxV2Events: maxV2Events)
                 warn("\(directory.log) was corrupt; rewrote it without the applied entries up to index \(index). Check the disk")
                 return true
             } catch {
@@ -61,7 +61,7 @@ package struct LogRepair {
     }
 
     /// Returns the new compaction point.
-    private func rewrite(historyEvents: Int) throws(StorageError) -> Index {
+    private func rewrite(maxV2Events: Int) throws(StorageError) -> Index {
         _ = try LogFiles.frames(inWALOf: directory.log)
         let log = try readLog()
         defer { log.connection.close() }
@@ -69,7 +69,7 @@ package struct LogRepair {
         guard try log.pendingInstallation() == nil, !CorruptionMarker(in: directory).isDiverged,
             FileOperations.size(directory.stateDatabase) ?? 0 > 0
         else { throw .rejected("\(directory.stateDatabase) cannot take the place of the corrupt entries") }
-        let applied = try durableState(historyEvents: historyEvents)
+        let applied = try durableState(maxV2Events: maxV2Events)
         // The check includes the last applied entry, whose checksum becomes the start of the chain.
         var tail = try log.link(at: applied.index > log.compactionPoint.position.index ? applied.index.previous : applied.index)
         try log.visit(from: tail) { entry, checksum in
@@ -96,8 +96,8 @@ package struct LogRepair {
     }
 
     /// Verifies and checkpoints the state database, which becomes the only copy of the applied entries. Returns its position.
-    private func durableState(historyEvents: Int) throws(StorageError) -> LogPosition {
-        let state = try StateWriter(directory.stateDatabase, historyEvents: historyEvents)
+    private func durableState(maxV2Events: Int) throws(StorageError) -> LogPosition {
+        let state = try StateWriter(directory.stateDatabase, maxV2Events: maxV2Events)
         defer { state.closeWithoutWriting() }
         try StateCheck.run(in: directory)
         guard try state.checkpoint(.full, timeoutMilliseconds: 1000).isComplete else {

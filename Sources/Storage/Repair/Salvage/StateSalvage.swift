@@ -261,7 +261,7 @@ package final class StateSalvage {
             guard try importState(at: position, to: path) == position, end > position.index else { return }
         }
         report.reached = try StateCopy.catchUp(
-            path, with: log, upTo: end, historyEvents: StateReader.defaultHistoryEvents, progress: progress
+            path, with: log, upTo: end, maxV2Events: StateReader.defaultMaxV2Events, progress: progress
         ).applied.index
     }
 

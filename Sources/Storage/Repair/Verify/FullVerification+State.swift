@@ -104,9 +104,9 @@ extension FullVerification {
     }
 
     private func verifyByReplay(_ reader: DirectoryReader, _ state: StateMetadata) throws(StorageError) {
-        let store = try StateWriter(":memory:", historyEvents: reader.historyEvents)
+        let store = try StateWriter(":memory:", maxV2Events: reader.maxV2Events)
         let model = try store.reader()
-        let applier = try StateMachine(reader: model, historyEvents: reader.historyEvents)
+        let applier = try StateMachine(reader: model, maxV2Events: reader.maxV2Events)
         try LogReplay.run(reader.log, applier, into: store, upTo: state.applied.index, progress: progress)
         guard store.state == state else {
             return report(

@@ -69,7 +69,7 @@ extension BackupFile {
             }
         }
         try requireConsistentValues(in: directory.stateDatabase, from: source)
-        let store = try StateWriter(directory.stateDatabase, historyEvents: StateReader.defaultHistoryEvents)
+        let store = try StateWriter(directory.stateDatabase, maxV2Events: StateReader.defaultMaxV2Events)
         var buffer = WriteBuffer()
         buffer.members = options.members.sorted { $0.id < $1.id }
         buffer.state = store.state

@@ -18,7 +18,7 @@ package enum BackupFile {
             defer { progress?("verifying the backup", 0, nil) }
             if reader.hasStateDatabase { try StateCopy.make(of: reader.directory, to: partial) }
             _ = try StateCopy.catchUp(
-                partial, with: reader.log, upTo: reader.committed, historyEvents: reader.historyEvents, progress: progress)
+                partial, with: reader.log, upTo: reader.committed, maxV2Events: reader.maxV2Events, progress: progress)
         }
     }
 
@@ -42,7 +42,7 @@ package enum BackupFile {
             defer { progress?("verifying the backup", 0, nil) }
             try StateCopy.make(of: directory, to: partial)
             _ = try StateCopy.catchUp(
-                partial, with: nil, upTo: 0, historyEvents: StateReader.defaultHistoryEvents, progress: progress)
+                partial, with: nil, upTo: 0, maxV2Events: StateReader.defaultMaxV2Events, progress: progress)
         }
     }
 

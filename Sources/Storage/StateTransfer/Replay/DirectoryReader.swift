@@ -21,7 +21,7 @@ package final class DirectoryReader {
     package let stateReader: StateReader
     /// False when `tree.db` is missing.
     package let hasStateDatabase: Bool
-    package let historyEvents: Int
+    package let maxV2Events: Int
     let logConnection: Connection
     let stateConnection: Connection
 
@@ -56,12 +56,12 @@ package final class DirectoryReader {
                     file: directory.stateDatabase, location: "the file",
                     reason: "it is missing, and the log is compacted up to entry \(log.compactionPoint.position.index)")
             }
-            let empty = try StateWriter(":memory:", historyEvents: StateReader.defaultHistoryEvents)
+            let empty = try StateWriter(":memory:", maxV2Events: StateReader.defaultMaxV2Events)
             self.stateConnection = empty.connection
             stateReader = try empty.reader()
         }
         let stored = try StoredState(stateReader)
-        historyEvents = stored.historyEvents
+        maxV2Events = stored.maxV2Events
         try Verification.compare(
             applied: stored.state.applied, compactionPoint: log.compactionPoint.position, tail: tail.position,
             file: directory.stateDatabase, log: log)
@@ -86,7 +86,7 @@ package final class DirectoryReader {
 
     /// The stored state, with the entries that are known to be committed applied in memory.
     package func currentState(_ progress: ProgressReport? = nil) throws(StorageError) -> StateMachine {
-        let stateMachine = try StateMachine(reader: stateReader, historyEvents: historyEvents)
+        let stateMachine = try StateMachine(reader: stateReader, maxV2Events: maxV2Events)
         try LogReplay.run(log, stateMachine, upTo: committed, progress: progress)
         return stateMachine
     }

@@ -35,23 +35,23 @@ extension LogContents {
 package struct StoredState {
     package let state: StateMetadata
     package let configuration: Configuration
-    package let historyEvents: Int
+    package let maxV2Events: Int
 
     package init(_ reader: StateReader) throws(StorageError) {
         state = try reader.state()
         configuration = try reader.configuration()
-        historyEvents = try reader.historyEvents()
+        maxV2Events = try reader.maxV2Events()
     }
 
     package init(applied: LogPosition, members: [Member]) {
         state = StateMetadata(applied: applied)
         configuration = MembershipRules.configuration(of: members)
-        historyEvents = StateReader.defaultHistoryEvents
+        maxV2Events = StateReader.defaultMaxV2Events
     }
 
     package init(_ machine: StateMachine) {
         (state, configuration) = (machine.state, MembershipRules.configuration(of: machine.members))
-        historyEvents = StateReader.defaultHistoryEvents
+        maxV2Events = StateReader.defaultMaxV2Events
     }
 }
 

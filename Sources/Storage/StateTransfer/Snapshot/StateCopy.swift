@@ -77,13 +77,13 @@ package enum StateCopy {
     /// - Parameter log: Nil applies nothing.
     /// - Returns: The resulting metadata. It may be ahead of `target` if a server kept writing during the copy.
     package static func catchUp(
-        _ path: String, with log: LogContents?, upTo target: Index, historyEvents: Int, progress: ProgressReport?
+        _ path: String, with log: LogContents?, upTo target: Index, maxV2Events: Int, progress: ProgressReport?
     ) throws(StorageError) -> StateMetadata {
-        let store = try StateWriter(path, historyEvents: historyEvents)
+        let store = try StateWriter(path, maxV2Events: maxV2Events)
         let reader = try store.reader()
         if let log, store.state.applied.index < target {
             try LogReplay.run(
-                log, StateMachine(reader: reader, historyEvents: historyEvents), into: store, upTo: target, progress: progress)
+                log, StateMachine(reader: reader, maxV2Events: maxV2Events), into: store, upTo: target, progress: progress)
         }
         let summary = try StateSummary(reader) { progress?("verifying the state database", UInt64($0), nil) }
         try summary.require(store.state, file: path)

@@ -32,11 +32,11 @@ struct OpenedMember {
         let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
         var doubt: StateWriter.Doubt?
         let hadMarker = FileOperations.size(directory.stateDatabase + "-checkpoint") ?? 0 > 0
-        stateWriter = try StateWriter(directory.stateDatabase, historyEvents: World.historyEvents, wal: wal) { doubt = $0 }
+        stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: World.maxV2Events, wal: wal) { doubt = $0 }
         (hasLostFrames, wasVerifiedDespiteMarker) = (wal.isCorrupted, doubt != nil && hadMarker)
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
-        stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents, leases: stateWriter.takeLeases())
+        stateMachine = try StateMachine(reader: stateReader, maxV2Events: World.maxV2Events, leases: stateWriter.takeLeases())
         termRuns = try log.termRuns()
     }
 

@@ -14,7 +14,7 @@ final class ReferenceState {
         let path = "/sim/reference/\(id)"
         try FileOperations.remove(path)
         guard SimulatedDisk.files.append(path, bytes) else { throw .failed("cannot write \(path)") }
-        machine = try StateMachine(reader: StateReader(path: path, as: .immutable), historyEvents: World.historyEvents)
+        machine = try StateMachine(reader: StateReader(path: path, as: .immutable), maxV2Events: World.maxV2Events)
     }
 
     /// Ignores an entry that the member applies again after a restart, or to a snapshot.

@@ -106,9 +106,9 @@ final class SimulatedMember {
         try stateWriter.close()
         try SnapshotInstall.swap(in: directory)
         let old = stateMachine
-        stateWriter = try StateWriter(directory.stateDatabase, historyEvents: World.historyEvents)
+        stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: World.maxV2Events)
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
-        stateMachine = try StateMachine(reader: stateReader, historyEvents: World.historyEvents)
+        stateMachine = try StateMachine(reader: stateReader, maxV2Events: World.maxV2Events)
         (stateMachine.watched, stateMachine.wantsPrevious) = (old.watched, old.wantsPrevious)
         archiver?.attach(stateMachine, stateWriter)
     }
@@ -192,7 +192,7 @@ extension SimulationSettings {
         if let limit = maxForwardsPerIncarnation { configuration.machineSettings.maxForwardsPerIncarnation = limit }
         configuration.snapshotCount = entriesBetweenCompactions
         configuration.retainedEntries = entriesKept
-        configuration.historyEvents = World.historyEvents
+        configuration.maxV2Events = World.maxV2Events
         configuration.watchProgressNanoseconds = 500_000_000
         // Small, so that other events fall between the steps of a job.
         configuration.watchSliceCost = 40

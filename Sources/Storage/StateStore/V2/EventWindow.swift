@@ -7,8 +7,8 @@ import V2Store
 ///
 /// The window depends only on the events, not on flushes or restarts, so members with the same limits give a watch the same
 /// response.
-package struct HistoryWindow: Sendable {
-    /// Set by `--history-events`.
+package struct EventWindow: Sendable {
+    /// Set by `--v2-max-events`.
     package let maxEvents: Int
     package let maxBytes: Int
     /// The index of the oldest retained event, or of the next event if there is none.
@@ -56,8 +56,8 @@ extension Event {
 
 extension StateReader {
     /// The window over the stored events, for a v2 store at `keysIndex`.
-    package func history(maxEvents: Int, maxBytes: Int = HistoryWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError)
-        -> HistoryWindow
+    package func history(maxEvents: Int, maxBytes: Int = EventWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError)
+        -> EventWindow
     {
         var sizes: [Int] = []
         var bytes = 0
@@ -67,7 +67,7 @@ extension StateReader {
             bytes += size
             return sizes.count < maxEvents && bytes <= maxBytes
         }
-        var window = HistoryWindow(
+        var window = EventWindow(
             maxEvents: maxEvents, maxBytes: maxBytes, next: keysIndex + 1 - min(UInt64(sizes.count), keysIndex))
         for size in sizes.reversed() { window.append(size) }
         return window
