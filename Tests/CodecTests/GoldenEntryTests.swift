@@ -123,7 +123,7 @@ struct GoldenEntryTests {
             return [Golden.hex(writer.bytes), "checksum \(LogEntry(index: 5, term: 2, payload: payload).checksum(after: 1))"]
         }
         #expect(try Golden.brokenFacts("entries", table) == [])
-        #expect(try Golden.unrecorded("entries", table) == [], "run tools/golden")
+        #expect(try Golden.unrecorded("entries", table) == [], "run tools/generate/golden")
     }
 
     @Test func everyKindAndOperationHasASample() {

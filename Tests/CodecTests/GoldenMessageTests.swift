@@ -71,7 +71,7 @@ struct GoldenMessageTests {
         for message in messages.values { #expect(PeerMessageCodec.decode(bytes(of: message)) == [message]) }
         let table: Golden.Table = messages.mapValues { [Golden.hex(bytes(of: $0))] }
         #expect(try Golden.brokenFacts("messages", table) == [])
-        #expect(try Golden.unrecorded("messages", table) == [], "run tools/golden")
+        #expect(try Golden.unrecorded("messages", table) == [], "run tools/generate/golden")
     }
 
     @Test func everyKindHasASample() {

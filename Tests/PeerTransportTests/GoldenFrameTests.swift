@@ -61,7 +61,7 @@ struct GoldenFrameTests {
         var table: Golden.Table = frames.mapValues { [Golden.hex($0)] }
         table["preface"] = [Golden.hex(Handshake.preface)]
         #expect(try Golden.brokenFacts("frames", table) == [])
-        #expect(try Golden.unrecorded("frames", table) == [], "run tools/golden")
+        #expect(try Golden.unrecorded("frames", table) == [], "run tools/generate/golden")
     }
 
     @Test func everyKindHasASample() {

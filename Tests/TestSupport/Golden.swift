@@ -16,7 +16,7 @@ package enum Golden {
         }
     }()
 
-    /// The release that `tools/golden` is adding.
+    /// The release that `tools/generate/golden` is adding.
     private static let newRelease = getenv("ETCLITE_NEW_GOLDEN").map { String(cString: $0) }
 
     /// Returns the facts of the table `name` that a release has and `current` lacks. Records the table of a new release.

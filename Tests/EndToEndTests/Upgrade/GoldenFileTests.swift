@@ -88,7 +88,7 @@ struct GoldenFileTests {
             table["\(migration.number) \(migration.title)"] = ["CRC32C \(checksum.value)", "format \(migration.format)"]
         }
         #expect(try Golden.brokenFacts("migrations", table) == [])
-        #expect(try Golden.unrecorded("migrations", table) == [], "run tools/golden")
+        #expect(try Golden.unrecorded("migrations", table) == [], "run tools/generate/golden")
     }
 
     @Test(arguments: [

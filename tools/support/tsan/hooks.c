@@ -5,7 +5,7 @@
 #include <stdint.h>
 
 /* Part of the program, so that they also apply in a chroot and to another user. */
-__asm__(".pushsection .rodata\n suppressions: .incbin \"tools/tsan/suppressions.txt\"\n .byte 0\n .popsection");
+__asm__(".pushsection .rodata\n suppressions: .incbin \"tools/support/tsan/suppressions.txt\"\n .byte 0\n .popsection");
 extern const char suppressions[] __attribute__((visibility("hidden")));
 const char *__tsan_default_suppressions(void) { return suppressions; }
 
