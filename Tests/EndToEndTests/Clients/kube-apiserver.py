@@ -26,7 +26,6 @@
 # 20. Disk space is not reclaimed.
 # 21. The API is incomplete.
 # 22. Counts are estimates.
-import bisect
 import queue
 import os
 import random
@@ -34,6 +33,7 @@ import sys
 import threading
 import time
 import urllib.request
+from types import SimpleNamespace
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -95,7 +95,7 @@ def messages():
     made = getattr(message_factory, 'GetMessageClass', None) or message_factory.MessageFactory(pool).GetPrototype
     return {m.name: made(pool.FindMessageTypeByName(m.name)) for m in file.message_type}
 
-globals().update(messages())
+pb = SimpleNamespace(**messages())
 
 # MARK: Reporting
 
@@ -134,38 +134,38 @@ class Client:
             ('grpc.keepalive_time_ms', 30000), ('grpc.keepalive_timeout_ms', 10000)])
         write = lambda message: message.SerializeToString()
         unary = lambda path, answer: self.channel.unary_unary('/etcdserverpb.' + path, write, answer.FromString)
-        self.range_, self.txn_, self.compact_ = unary('KV/Range', RangeResponse), unary('KV/Txn', TxnResponse), unary('KV/Compact', CompactionResponse)
-        self.put_, self.delete_ = unary('KV/Put', PutResponse), unary('KV/DeleteRange', DeleteRangeResponse)
-        self.grant_, self.status_ = unary('Lease/LeaseGrant', LeaseGrantResponse), unary('Maintenance/Status', StatusResponse)
-        self.defragment_ = unary('Maintenance/Defragment', DefragmentResponse)
-        self.stream_ = self.channel.unary_stream('/etcdserverpb.KV/RangeStream', write, RangeStreamResponse.FromString)
-        self.watch_ = self.channel.stream_stream('/etcdserverpb.Watch/Watch', write, WatchResponse.FromString)
+        self.range_, self.txn_, self.compact_ = unary('KV/Range', pb.RangeResponse), unary('KV/Txn', pb.TxnResponse), unary('KV/Compact', pb.CompactionResponse)
+        self.put_, self.delete_ = unary('KV/Put', pb.PutResponse), unary('KV/DeleteRange', pb.DeleteRangeResponse)
+        self.grant_, self.status_ = unary('Lease/LeaseGrant', pb.LeaseGrantResponse), unary('Maintenance/Status', pb.StatusResponse)
+        self.defragment_ = unary('Maintenance/Defragment', pb.DefragmentResponse)
+        self.stream_ = self.channel.unary_stream('/etcdserverpb.KV/RangeStream', write, pb.RangeStreamResponse.FromString)
+        self.watch_ = self.channel.stream_stream('/etcdserverpb.Watch/Watch', write, pb.WatchResponse.FromString)
 
-    def range(self, **request): return heard(newest, self.range_(RangeRequest(**request), timeout=20))
+    def range(self, **request): return heard(newest, self.range_(pb.RangeRequest(**request), timeout=20))
     def get(self, key, **more): return self.range(key=key, limit=1, **more)
     def list(self, prefix, start=b'', **more): return self.range(key=start or prefix, range_end=end(prefix), **more)
 
     def txn(self, key, revision, then, otherwise=None):
-        request = TxnRequest(compare=[Compare(result=0, target=2, key=key, mod_revision=revision)], success=[then], failure=otherwise and [otherwise])
+        request = pb.TxnRequest(compare=[pb.Compare(result=0, target=2, key=key, mod_revision=revision)], success=[then], failure=otherwise and [otherwise])
         return heard(newest, self.txn_(request, timeout=20))
 
     def create(self, key, value, lease=0):
-        return self.txn(key, 0, RequestOp(request_put=PutRequest(key=key, value=value, lease=lease)))
+        return self.txn(key, 0, pb.RequestOp(request_put=pb.PutRequest(key=key, value=value, lease=lease)))
 
     def update(self, key, value, revision):
-        return self.txn(key, revision, RequestOp(request_put=PutRequest(key=key, value=value)), RequestOp(request_range=RangeRequest(key=key)))
+        return self.txn(key, revision, pb.RequestOp(request_put=pb.PutRequest(key=key, value=value)), pb.RequestOp(request_range=pb.RangeRequest(key=key)))
 
     def delete(self, key, revision):
-        return self.txn(key, revision, RequestOp(request_delete_range=DeleteRangeRequest(key=key)), RequestOp(request_range=RangeRequest(key=key)))
+        return self.txn(key, revision, pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=key)), pb.RequestOp(request_range=pb.RangeRequest(key=key)))
 
     def compact(self, version, revision):
         """Each kube-apiserver runs this every five minutes. The winner compacts to the revision of the previous round."""
         key = b'compact_rev_key'
-        answer = heard(newest, self.txn_(TxnRequest(
-            compare=[Compare(result=0, target=0, key=key, version=version)], success=[RequestOp(request_put=PutRequest(key=key, value=b'%d' % revision))],
-            failure=[RequestOp(request_range=RangeRequest(key=key))]), timeout=20))
+        answer = heard(newest, self.txn_(pb.TxnRequest(
+            compare=[pb.Compare(result=0, target=0, key=key, version=version)], success=[pb.RequestOp(request_put=pb.PutRequest(key=key, value=b'%d' % revision))],
+            failure=[pb.RequestOp(request_range=pb.RangeRequest(key=key))]), timeout=20))
         if not answer.succeeded: return answer.responses[0].response_range.kvs[0].version, answer.header.revision
-        if revision: self.compact_(CompactionRequest(revision=revision), timeout=20)
+        if revision: self.compact_(pb.CompactionRequest(revision=revision), timeout=20)
         return version + 1, answer.header.revision
 
 def end(prefix): return prefix[:-1] + bytes([prefix[-1] + 1])
@@ -192,12 +192,12 @@ class Watch:
             if error.code() != grpc.StatusCode.CANCELLED: self.error = error.details()
 
     def create(self, key, range_end=b'', start=0):
-        self.requests.put(WatchRequest(create_request=WatchCreateRequest(
+        self.requests.put(pb.WatchRequest(create_request=pb.WatchCreateRequest(
             key=key, range_end=range_end, start_revision=start, prev_kv=True, progress_notify=True)))
         return self
 
-    def cancel(self, watch): self.requests.put(WatchRequest(cancel_request=WatchCancelRequest(watch_id=watch)))
-    def progress(self): self.requests.put(WatchRequest(progress_request=WatchProgressRequest()))
+    def cancel(self, watch): self.requests.put(pb.WatchRequest(cancel_request=pb.WatchCancelRequest(watch_id=watch)))
+    def progress(self): self.requests.put(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))
 
     def wait(self, count, of=lambda answer: True, seconds=10):
         """Waits for `count` matching responses, or until the timeout, and returns the matching responses."""
@@ -253,12 +253,12 @@ check([13], 'a get of a key does not see what is below it', [kv.value for kv in 
 for name, wanted in [(b'a_', [b'a_b']), (b'a%', [b'a%', b'a%b']), (b'a/', [b'a/b']), (b'a\\', [b'a\\b'])]:
     seen = [kv.value for kv in one.list(b'/registry/x/' + name).kvs]
     check([12], 'no character of a prefix stands for others: ' + name.decode(), seen == wanted, seen)
-seen = heard(newest, one.put_(PutRequest(key=b'/bare', value=b'1'))).header.revision
+seen = heard(newest, one.put_(pb.PutRequest(key=b'/bare', value=b'1'))).header.revision
 check([13, 21], 'a put without a condition', one.get(b'/bare').kvs[0].mod_revision == seen)
-answer = heard(newest, one.txn_(TxnRequest(success=[RequestOp(request_put=PutRequest(key=b'/many/%d' % n, value=b'x')) for n in range(3)])))
+answer = heard(newest, one.txn_(pb.TxnRequest(success=[pb.RequestOp(request_put=pb.PutRequest(key=b'/many/%d' % n, value=b'x')) for n in range(3)])))
 seen = {kv.mod_revision for kv in one.list(b'/many/').kvs}
 check([21], 'many keys in one change, at one revision', seen == {answer.header.revision}, seen)
-seen = [one.list(b'/many/', count_only=True).count, one.delete_(DeleteRangeRequest(key=b'/many/0', range_end=b'/many/2')).deleted, one.list(b'/many/', count_only=True).count]
+seen = [one.list(b'/many/', count_only=True).count, one.delete_(pb.DeleteRangeRequest(key=b'/many/0', range_end=b'/many/2')).deleted, one.list(b'/many/', count_only=True).count]
 check([22], 'counts are exact at once', seen == [3, 2, 1], seen)
 
 # MARK: Single watches
@@ -314,7 +314,7 @@ for watch in [watch, far, early, past]: watch.close()
 pods = b'/registry/pods/'
 names = [b'%sdefault/pod-%05d' % (pods, n) for n in range(POD_COUNT)]
 for at in range(0, len(names), 100):
-    one.txn_(TxnRequest(success=[RequestOp(request_put=PutRequest(key=name, value=name * 10)) for name in names[at:at + 100]]), timeout=20)
+    one.txn_(pb.TxnRequest(success=[pb.RequestOp(request_put=pb.PutRequest(key=name, value=name * 10)) for name in names[at:at + 100]]), timeout=20)
 
 def pages(client, limit):
     """Lists in pages at the revision of the first page. Returns the revision, the objects and any violations."""
@@ -346,7 +346,7 @@ seen = rejection(lambda: one.get(names[1], revision=newest + 1000))
 check([], 'the future is rejected in the words that clients know', seen == ('OUT_OF_RANGE', 'etcdserver: mvcc: required revision is a future revision'), seen)
 
 def streamed(**request):
-    return [chunk.range_response for chunk in one.stream_(RangeRequest(key=pods, range_end=end(pods), **request), timeout=20)]
+    return [chunk.range_response for chunk in one.stream_(pb.RangeRequest(key=pods, range_end=end(pods), **request), timeout=20)]
 seen = rejection(streamed)
 if isinstance(seen, tuple):
     check([21], 'a list in one stream', False, seen)
@@ -412,12 +412,12 @@ def ask():
 
 def lease():
     client = Client(2)
-    number = client.grant_(LeaseGrantRequest(TTL=15), timeout=20).ID
+    number = client.grant_(pb.LeaseGrantRequest(TTL=15), timeout=20).ID
     # Send the puts concurrently, so that the lease does not expire before the last key is attached.
     for at in range(0, LEASED_COUNT, 100):
         keys = [b'/registry/events/%d' % n for n in range(at, at + 100)]
-        calls = [client.txn_.future(TxnRequest(compare=[Compare(result=0, target=2, key=key, mod_revision=0)], success=[
-            RequestOp(request_put=PutRequest(key=key, value=b'x', lease=number))]), timeout=20) for key in keys]
+        calls = [client.txn_.future(pb.TxnRequest(compare=[pb.Compare(result=0, target=2, key=key, mod_revision=0)], success=[
+            pb.RequestOp(request_put=pb.PutRequest(key=key, value=b'x', lease=number))]), timeout=20) for key in keys]
         for key, call in zip(keys, calls): ledger.append((call.result().header.revision, key, b'x'))
 
 def guarded(action, *arguments):
@@ -505,7 +505,7 @@ slow = Watch(one).create(b'/registry/slow', start=newest + 1)
 slow.wait(1)
 slow.reads.clear()
 for n in range(20):
-    one.put_(PutRequest(key=b'/registry/slow', value=bytes(1000000)), timeout=20)
+    one.put_(pb.PutRequest(key=b'/registry/slow', value=bytes(1000000)), timeout=20)
     slow.progress()
 time.sleep(0.5)
 slow.reads.set()
@@ -525,14 +525,14 @@ with urllib.request.urlopen('http://127.0.0.1:%d/etclite/backup' % ports[0], tim
 check([], 'who takes a backup and stops reading makes place for others', seen > 1000000, seen)
 stuck.cancel()
 
-space = lambda: one.status_(StatusRequest(), timeout=20)
-for n in range(30): one.put_(PutRequest(key=b'/registry/limits/0', value=bytes(1000000)))
+space = lambda: one.status_(pb.StatusRequest(), timeout=20)
+for n in range(30): one.put_(pb.PutRequest(key=b'/registry/limits/0', value=bytes(1000000)))
 before = space()
-one.delete_(DeleteRangeRequest(key=b'/registry/', range_end=b'/registry0'), timeout=20)
-one.compact_(CompactionRequest(revision=one.get(b'/bare').header.revision, physical=True), timeout=20)
+one.delete_(pb.DeleteRangeRequest(key=b'/registry/', range_end=b'/registry0'), timeout=20)
+one.compact_(pb.CompactionRequest(revision=one.get(b'/bare').header.revision, physical=True), timeout=20)
 time.sleep(0.5)
 between = space()
-one.defragment_(DefragmentRequest(), timeout=60)
+one.defragment_(pb.DefragmentRequest(), timeout=60)
 after = space()
 seen = [(it.dbSize, it.dbSizeInUse) for it in (before, between, after)]
 check([20], 'space comes back while the server runs', between.dbSizeInUse < before.dbSizeInUse / 2 and after.dbSize < before.dbSize / 2, seen)
