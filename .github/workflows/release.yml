@@ -20,6 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
+      # Without a cache, which jobs that run third-party tools can write to.
       - run: tools/release --output .build/artifacts build
       - name: Check that the tag is the program's version
         run: ls .build/artifacts/etclite-"${GITHUB_REF_NAME#v}"-linux-*.tar.gz
@@ -44,11 +45,15 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
-      - name: Install the tools that the micromamba action needs
-        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl
+      - name: Install the tools that the micromamba and cache actions need
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl zstd
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: ./.github/actions/cache-build
+        if: contains(fromJSON('["test", "test-sqlite", "soak"]'), matrix.step)
+        with:
+          name: unoptimized
       - uses: actions/download-artifact@v4
         with:
           name: ${{ matrix.runner }}
