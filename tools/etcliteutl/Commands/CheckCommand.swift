@@ -7,7 +7,7 @@ struct CheckCommand: ParsableCommand {
         commandName: "check", abstract: "Verify the integrity of a data directory.",
         discussion: """
             Verifies the checksum chain of the Raft log, SQLite's structure and page checksums, the schema, every node, the \
-            state hash, the event history, the log positions, and the segments and base snapshots of the history. \
+            state hash, the v2 events, the log positions, and the segments and base snapshots of the history. \
             If the log has never been compacted, also replays it and \
             compares the result with the state database. Exits with status 1 if it finds a problem.
             """)

@@ -18,7 +18,7 @@ struct RestoreCommand: ParsableCommand {
             and the authentication switch are kept.
             With --archive, the state at any moment is rebuilt from a server's --archive-dir. The command first prints what \
             clients will see. Without --to it restores the last archived entry, or fails if a gap or a corrupt file prevents that.
-            Keys, indexes, terms and the v3 history continue from the source. The v2 event history is dropped, so v2 watchers of \
+            Keys, indexes, terms and the v3 revisions continue from the source. The v2 events are dropped, so v2 watchers of \
             the old cluster get error 401 (event index cleared). A bump makes v3 clients that have seen later revisions get \
             "compacted" and list again, instead of missing changes.
             For several members, run the command on each, with the same source, --to, --initial-cluster and token.
@@ -79,7 +79,7 @@ struct RestoreCommand: ParsableCommand {
             """, valueName: "amount"))
     var bump: UInt64?
 
-    @Flag(help: "Compact the v3 history, so that all v3 watchers of the old cluster must list again.")
+    @Flag(help: "Compact the v3 revisions, so that all v3 watchers of the old cluster must list again.")
     var markCompacted = false
 
     @OptionGroup var common: CommonOptions

@@ -326,7 +326,7 @@ final class PrometheusHandler {
             help: "Current revision of the v3 store.")
         page.writeMetric(
             "etcd_debugging_mvcc_compact_revision", .gauge, UInt64(clamping: now.compacted),
-            help: "Revision up to which the v3 history is compacted.")
+            help: "Revision up to which the v3 store is compacted.")
         page.writeMetric(
             "etcd_mvcc_db_total_size_in_use_in_bytes", .gauge, context.cluster.storeBytes.inUse,
             help: "Size of the state database excluding free pages, in bytes.")

@@ -154,7 +154,7 @@ enum OptionTable {
             "Run a pre-vote round before each election."),
         Option(
             "auto-compaction-retention", .text, "0", in: .clustering,
-            "Amount of v3 history to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
+            "Amount of v3 revisions to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
         Option(
             "auto-compaction-mode", .text, "periodic", in: .clustering,
             "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."
