@@ -94,7 +94,7 @@ let targets: [Target] = [
     .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", providers: [.apt(["libsqlite3-dev"])]),
     .systemLibrary(name: "CZstd", path: "Sources/Storage/CZstd", providers: [.apt(["libzstd-dev"])]),
     .target(name: "CVFS", dependencies: ["CSQLite"], path: "Sources/Storage/CVFS"),
-    module("Storage/SQLite", ["CSQLite", "CVFS"]),
+    module("Storage/SQLite", ["CSQLite", "CVFS", "Members"]),
     .target(
         name: "Migrations", path: "migrations", exclude: ["README.md"],
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),

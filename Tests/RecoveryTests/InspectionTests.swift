@@ -130,7 +130,7 @@ struct InspectionTests {
                 guard error.description.contains(path) else { return error.description }
                 switch error {
                 case .inaccessible: return "inaccessible"
-                case .rejected: return "rejected"
+                case .rejected, .newerFormat: return "rejected"
                 }
             }
         }

@@ -14,36 +14,37 @@ struct ConnectionTests {
         try database.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, text TEXT, blob BLOB) STRICT")
     }
 
-    private func insert(_ id: Int64) throws(SQLiteError) { try database.execute("INSERT INTO t(id) VALUES (\(id))") }
+    private func insert(_ id: Int64) throws(StorageError) { try database.execute("INSERT INTO t(id) VALUES (\(id))") }
 
     private func count() throws -> Int64? { try database.integer("SELECT count(*) FROM t") }
 
     @Test("A failed transaction rolls back and leaves the connection usable")
     func failedTransactionRollsBackAndLeavesConnectionUsable() throws {
-        try database.transaction { () throws(SQLiteError) in
+        try database.transaction { () throws(StorageError) in
             try insert(1)
             try insert(2)
         }
-        #expect(throws: SQLiteError.self) {
-            try database.transaction { () throws(SQLiteError) in
+        #expect(throws: StorageError.self) {
+            try database.transaction { () throws(StorageError) in
                 try insert(3)
                 try insert(1)
             }
         }
         #expect(try count() == 2)
-        try database.transaction { () throws(SQLiteError) in try insert(3) }
+        try database.transaction { () throws(StorageError) in try insert(3) }
         #expect(try count() == 3)
     }
 
     @Test("An error names the file, the statement and the constraint")
     func errorNamesFileStatementAndConstraint() throws {
         try insert(1)
-        let error = try #require(throws: SQLiteError.self) { try insert(1) }
-        #expect(error.code == 19)
-        #expect(error.extendedCode == 1555, "SQLITE_CONSTRAINT_PRIMARYKEY")
-        #expect(error.file == directory.file("a.db"))
+        let error = try #require(throws: StorageError.self) { try insert(1) }
+        guard case .sqlite(let result) = error else { throw error }
+        #expect(result.code == 19)
+        #expect(result.extendedCode == 1555, "SQLITE_CONSTRAINT_PRIMARYKEY")
+        #expect(result.file == directory.file("a.db"))
         #expect(error.description.contains("INSERT INTO t(id) VALUES (1)"))
-        #expect(!error.isCorruption && !error.isDiskFull)
+        #expect(!result.isCorruption && !result.isDiskFull)
     }
 
     @Test(
@@ -54,7 +55,9 @@ struct ConnectionTests {
             (1034, 122, false), (1290, 28, false), (1034, 5, false),
         ])
     func outOfSpaceIsTransientUnlessSyncFailed(code: Int32, systemError: Int32, isFull: Bool) {
-        #expect(SQLiteError(extendedCode: code, message: "", file: "f", systemError: systemError).isDiskFull == isFull)
+        let error = StorageError(extendedCode: code, message: "", file: "f", systemError: systemError)
+        let isDiskFull = if case .diskFull = error { true } else { false }
+        #expect(isDiskFull == isFull)
     }
 
     @Test("Arbitrary bytes round-trip as TEXT and BLOB: NUL, invalid UTF-8, empty", arguments: 1...10)
@@ -108,7 +111,7 @@ struct ConnectionTests {
     func strictTableRejectsValueOfWrongType() throws {
         let insert = try database.prepare("INSERT INTO t(text, blob) VALUES (NULL, ?)")
         try insert.bind(1, text: "text")
-        #expect(throws: SQLiteError.self) { try insert.run() }
+        #expect(throws: StorageError.self) { try insert.run() }
         try insert.bind(1, blob: [1])
         try insert.run()
     }
@@ -117,8 +120,8 @@ struct ConnectionTests {
     func readerIsReadOnlyAndSeesOneSnapshot() throws {
         try insert(1)
         let reader = try Connection(directory.file("a.db"), as: .reader)
-        #expect(throws: SQLiteError.self) { try reader.execute("INSERT INTO t(id) VALUES (9)") }
-        #expect(throws: SQLiteError.self) { try reader.execute("CREATE TABLE u(a)") }
+        #expect(throws: StorageError.self) { try reader.execute("INSERT INTO t(id) VALUES (9)") }
+        #expect(throws: StorageError.self) { try reader.execute("CREATE TABLE u(a)") }
         try reader.execute("BEGIN")
         #expect(try reader.integer("SELECT count(*) FROM t") == 1)
         try insert(2)
@@ -126,7 +129,7 @@ struct ConnectionTests {
         try reader.execute("COMMIT")
         #expect(try reader.integer("SELECT count(*) FROM t") == 2)
 
-        #expect(throws: SQLiteError.self) { try Connection(directory.file("missing.db"), as: .reader) }
+        #expect(throws: StorageError.self) { try Connection(directory.file("missing.db"), as: .reader) }
         #expect(!Files.exists(directory.file("missing.db")))
     }
 
@@ -175,7 +178,7 @@ struct CheckpointTests {
         let wal = try Files.read(copy + "-wal")
         var reader: Connection? = try Connection(copy, as: .reader)
         #expect(try reader?.integer("SELECT count(*) FROM t") == 50)
-        #expect(throws: SQLiteError.self) { try reader?.checkpoint(.passive) }
+        #expect(throws: StorageError.self) { try reader?.checkpoint(.passive) }
         reader?.close()
         reader = nil
         #expect(try Files.read(copy) == before)
@@ -203,7 +206,8 @@ struct CheckpointTests {
         let retained = try connection.prepare("INSERT INTO t VALUES ('1')")
         try retained.run()
         let other = try Connection(path, as: .durableWriter)
-        #expect(try #require(throws: SQLiteError.self) { try other.execute("INSERT INTO t VALUES ('2')") }.code == 5)
+        let error = try #require(throws: StorageError.self) { try other.execute("INSERT INTO t VALUES ('2')") }
+        guard case .locked = error else { throw error }
         #expect(try !other.checkpoint(.passive).isComplete)
         #expect(try other.integer("SELECT count(*) FROM t") == 1)
         connection.close()

@@ -39,7 +39,7 @@ struct MigratorTests {
     func failedMigrationRollsBackAndKeepsEarlierOnes() throws {
         let broken = Migration(
             number: 5, title: "broken", sql: "CREATE TABLE c(x); INSERT INTO c VALUES (1); INSERT INTO nowhere VALUES (1);")
-        #expect(throws: Migrator.MigrationError.self) {
+        #expect(throws: StorageError.self) {
             try Migrator.migrate(database, [Self.first, Self.second, broken], upTo: 1)
         }
         #expect(try Migrator.version(of: database) == 4)
@@ -51,11 +51,11 @@ struct MigratorTests {
     @Test("A file with a newer schema is rejected by name and left unchanged")
     func newerSchemaIsRejectedAndLeftUnchanged() throws {
         _ = try Migrator.migrate(database, [Self.first, Self.second], upTo: 1)
-        let failure = try #require(throws: Migrator.MigrationError.self) { try Migrator.migrate(database, [Self.first], upTo: 1) }
+        let failure = try #require(throws: StorageError.self) { try Migrator.migrate(database, [Self.first], upTo: 1) }
         #expect(failure.description.contains(directory.file("a.db")))
-        #expect(failure.description.contains("number 4") && failure.description.contains("up to 1"))
+        #expect(failure.isNewerFormat && failure.description.contains("number 4"))
         #expect(try Migrator.version(of: database) == 4)
-        #expect(throws: Migrator.MigrationError.self) { try Migrator.requireKnown(database, [Self.first]) }
+        #expect(throws: StorageError.self) { try Migrator.requireKnown(database, [Self.first]) }
         #expect(try Migrator.requireKnown(database, [Self.first, Self.second]) == 4)
     }
 }

@@ -15,7 +15,7 @@ struct PageChecksumTests {
         path = directory.file("tree.db")
         let connection = try Connection(path, as: .stateWriter)
         try connection.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT) STRICT")
-        try connection.transaction { () throws(SQLiteError) in
+        try connection.transaction { () throws(StorageError) in
             for number in 0..<300 {
                 try connection.execute("INSERT INTO t VALUES (\(number), '\(String(repeating: "v", count: 60))')")
             }
@@ -28,13 +28,13 @@ struct PageChecksumTests {
     }
 
     /// Reads every row from a copy of the file to which `change` was applied.
-    private func readModifiedCopy(_ change: (inout [UInt8]) -> Void) throws -> (rows: String?, error: SQLiteError?) {
+    private func readModifiedCopy(_ change: (inout [UInt8]) -> Void) throws -> (rows: String?, error: StorageError?) {
         let copy = directory.file("copy.db")
         var bytes = intact
         change(&bytes)
         try Files.write(bytes, to: copy)
         try Files.write([], to: copy + "-wal")
-        do throws(SQLiteError) {
+        do throws(StorageError) {
             let reader = try Connection(copy, as: .reader)
             return (try reader.text("SELECT count(*) || ' ' || sum(length(value)) || ' ' || min(value) FROM t"), nil)
         } catch {
@@ -61,10 +61,12 @@ struct PageChecksumTests {
         #expect(verdict != "ok")
         reader.close()
         let writer = try Connection(copy, as: .stateWriter)
-        let error = #expect(throws: SQLiteError.self) {
+        let error = #expect(throws: StorageError.self) {
             try writer.execute("DELETE FROM t WHERE id < 290; PRAGMA incremental_vacuum(4)")
         }
-        #expect(error?.isCorruption == true && error?.message == "the checksum of page 2 is wrong", "\(error?.description ?? "")")
+        #expect(
+            error?.isCorruption == true && error?.corruptionReason == "the checksum of page 2 is wrong",
+            "\(error?.description ?? "")")
     }
 
     @Test("A flipped byte in any page is reported with the page number")
@@ -83,8 +85,8 @@ struct PageChecksumTests {
                 #expect(rows == nil, "page \(page + 1), byte \(offset)")
                 #expect(error?.isCorruption == true, "page \(page + 1), byte \(offset): \(error?.description ?? "")")
                 #expect(
-                    error?.message == "the checksum of page \(page + 1) is wrong",
-                    "page \(page + 1), byte \(offset): \(error?.message ?? "")")
+                    error?.corruptionReason == "the checksum of page \(page + 1) is wrong",
+                    "page \(page + 1), byte \(offset): \(error?.corruptionReason ?? "")")
             }
         }
     }
@@ -111,7 +113,7 @@ struct PageChecksumTests {
         bytes[20] ^= bit
         try Files.write(bytes, to: small)
         for profile: ConnectionProfile in [.reader, .immutable, .stateWriter] {
-            let error = try #require(throws: SQLiteError.self) { try Connection(small, as: profile).text("SELECT value FROM t") }
+            let error = try #require(throws: StorageError.self) { try Connection(small, as: profile).text("SELECT value FROM t") }
             #expect(error.isCorruption, "\(profile): \(error)")
         }
     }
@@ -149,4 +151,8 @@ struct PageChecksumTests {
     func sqliteShellReadsFile() throws {
         #expect(try Shell.run(path, "PRAGMA integrity_check; SELECT count(*), sum(length(value)) FROM t") == "ok\n301|27000\n")
     }
+}
+
+extension StorageError {
+    fileprivate var corruptionReason: String? { if case .corrupted(_, _, let reason) = self { reason } else { nil } }
 }

@@ -30,7 +30,7 @@ struct SealTests {
     }
 
     private func expectValueIsRejected() throws {
-        let error = #expect(throws: SQLiteError.self) { try Connection(path, as: .reader).text("SELECT value FROM t") }
+        let error = #expect(throws: StorageError.self) { try Connection(path, as: .reader).text("SELECT value FROM t") }
         #expect(error?.isCorruption == true)
     }
 
@@ -57,7 +57,7 @@ struct SealTests {
         try insertLongValue()
         try corrupt(path + "-wal")
         try expectValueIsRejected()
-        let error = #expect(throws: SQLiteError.self) { try writer.checkpoint(.passive) }
+        let error = #expect(throws: StorageError.self) { try writer.checkpoint(.passive) }
         #expect(error?.isCorruption == true)
     }
 

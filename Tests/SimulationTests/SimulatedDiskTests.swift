@@ -1,5 +1,6 @@
 import SQLite
 import Simulation
+import StorageFiles
 import Testing
 
 @Suite("A simulated disk")
@@ -138,8 +139,8 @@ struct SimulatedDiskTests {
             let seen = try reader?.text(sum)
             if hasReader { try insert(4) }
             disk.setFull(volume, true)
-            let error = #expect(throws: SQLiteError.self) { try writer.checkpoint(.passive) }
-            #expect(error?.isDiskFull == true, "\(String(describing: error))")
+            let error = #expect(throws: StorageError.self) { try writer.checkpoint(.passive) }
+            #expect(error?.writeStall == .diskFull, "\(String(describing: error))")
             disk.setFull(volume, false)
             #expect(try reader?.text(sum) == seen)
         }
@@ -188,7 +189,7 @@ struct SimulatedDiskTests {
         } while frames.frames < 4055
         try #require(frames.frames < 4063)
         disk.setFull(volume, true)
-        #expect(throws: SQLiteError.self) { try writer.execute("DELETE FROM t WHERE id < \(rows - 10)") }
+        #expect(throws: StorageError.self) { try writer.execute("DELETE FROM t WHERE id < \(rows - 10)") }
         try writer.checkpoint(.passive)
         disk.setFull(volume, false)
         try writer.execute("INSERT INTO t VALUES (\(rows + 1), 'x')")

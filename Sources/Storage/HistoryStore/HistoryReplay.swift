@@ -89,7 +89,8 @@ package struct HistoryReplay {
     package func run(upTo limit: UInt64 = .max, into path: String) throws(StorageError) -> Report {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
         let end = try end(limit)
-        var (remaining, skipped) = (starts(upTo: end), [StorageError]())
+        var remaining = starts(upTo: end)
+        var skipped: [StorageError] = []
         while !remaining.isEmpty {
             let start = remaining.removeFirst()
             var run: ReplayRun?

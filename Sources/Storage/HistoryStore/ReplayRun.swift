@@ -85,9 +85,7 @@ final class ReplayRun {
         try confirmByNextHash()
         try reader.endRead()
         // A connection keeps an exclusive lock after it is closed, for as long as one of its statements exists.
-        try mapErrors { () throws(SQLiteError) in
-            try store.connection.execute("PRAGMA locking_mode=NORMAL; PRAGMA incremental_vacuum")
-        }
+        try store.connection.execute("PRAGMA locking_mode=NORMAL; PRAGMA incremental_vacuum")
         store.closeWithoutWriting()
         return state
     }

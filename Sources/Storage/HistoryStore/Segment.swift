@@ -39,21 +39,17 @@ package final class Segment {
     {
         let connection = try (source ?? ArchiveSource()).read(file, in: directory) { (path) throws(StorageError) in
             try FileOperations.requireFile(path, followLinks: true)
-            return try mapErrors { () throws(SQLiteError) in
-                try Connection(path, as: file.isOpen ? .reader : .immutable, copyOf: directory + "/" + file.name)
-            }
+            return try Connection(path, as: file.isOpen ? .reader : .immutable, copyOf: directory + "/" + file.name)
         }
         return try Segment(connection, file, isChecked: isChecked && !file.isOpen)
     }
 
     init?(_ connection: Connection, _ file: HistoryFile, isChecked: Bool = false) throws(StorageError) {
         if !isChecked, try !Segment.checkSchema(connection, file) { return nil }
-        guard let header = try mapErrors({ () throws(SQLiteError) in try Segment.readHeader(connection, file) }) else {
+        guard let header = try Segment.readHeader(connection, file) else {
             return nil
         }
-        let index = try mapErrors { () throws(SQLiteError) in
-            try connection.integer("SELECT 1 FROM sqlite_schema WHERE name = 'changes_key'")
-        }
+        let index = try connection.integer("SELECT 1 FROM sqlite_schema WHERE name = 'changes_key'")
         (self.connection, self.header, hasKeyIndex) = (connection, header, index != nil)
     }
 
@@ -71,7 +67,7 @@ package final class Segment {
         return true
     }
 
-    private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(SQLiteError) -> SegmentHeader? {
+    private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(StorageError) -> SegmentHeader? {
         let row = try connection.prepare(
             """
             SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps, total_clock_steps FROM segment,
@@ -105,8 +101,8 @@ package final class Segment {
         return StateMark(position: position, term: Term(term), hash: hash)
     }
 
-    private static func corruption(_ connection: Connection, _ location: String, _ reason: String) -> SQLiteError {
-        SQLiteError(extendedCode: 11, message: reason, file: connection.path, sql: location)
+    private static func corruption(_ connection: Connection, _ location: String, _ reason: String) -> StorageError {
+        StorageError(extendedCode: 11, message: reason, file: connection.path, sql: location)
     }
 
     /// Makes queries fail soon after `shouldInterrupt` returns true.
@@ -114,7 +110,7 @@ package final class Segment {
 
     /// Reads every page, and checks the index against its table.
     package func verify() throws(StorageError) {
-        let result = try mapErrors { () throws(SQLiteError) in try connection.text("PRAGMA integrity_check(1)") ?? "" }
+        let result = try connection.text("PRAGMA integrity_check(1)") ?? ""
         guard result == "ok" else { throw .corrupted(file: connection.path, location: "PRAGMA integrity_check", reason: result) }
     }
 
@@ -123,10 +119,8 @@ package final class Segment {
     /// The recorded states, in order.
     package func marks() throws(StorageError) -> [StateMark] {
         var marks: [StateMark?] = []
-        try mapErrors { () throws(SQLiteError) in
-            try connection.forEachRow("SELECT * FROM states WHERE \"index\" <= \(header.end.index) ORDER BY 1") {
-                marks.append(Segment.mark($0, 0))
-            }
+        try connection.forEachRow("SELECT * FROM states WHERE \"index\" <= \(header.end.index) ORDER BY 1") {
+            marks.append(Segment.mark($0, 0))
         }
         guard !marks.contains(nil) else {
             throw .corrupted(file: connection.path, location: "table states", reason: "a value is out of range")
@@ -138,26 +132,24 @@ package final class Segment {
     package func entries(after start: UInt64, upTo end: UInt64, limit: PageLimit = PageLimit()) throws(StorageError)
         -> [RecordedEntry]
     {
-        try mapErrors { () throws(SQLiteError) in
-            let rows = try connection.prepare(
-                """
-                SELECT "index", term, kind, version, operation, path, value, options, time, client, request, proposer, run,
-                    outcome, revision, keys_index
-                FROM log WHERE "index" > \(start) ORDER BY "index"
-                """)
-            defer { rows.reset() }
-            var (entries, bytes, last) = ([RecordedEntry](), 0, start)
-            while last < end, entries.isEmpty || entries.count < limit.items && bytes < limit.bytes {
-                last += 1
-                guard try rows.step(), let entry = LogContents.entry(rows), entry.index.value == last,
-                    let outcome = UInt8(exactly: rows.integer(13)).flatMap(EntryOutcome.init(rawValue:)),
-                    let keysIndex = UInt64(exactly: rows.integer(15))
-                else { throw Segment.corruption(connection, "table log, index \(last)", "the entry is missing or invalid") }
-                entries.append(RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(14), keysIndex: keysIndex))
-                bytes += entry.payload.size
-            }
-            return entries
+        let rows = try connection.prepare(
+            """
+            SELECT "index", term, kind, version, operation, path, value, options, time, client, request, proposer, run,
+                outcome, revision, keys_index
+            FROM log WHERE "index" > \(start) ORDER BY "index"
+            """)
+        defer { rows.reset() }
+        var (entries, bytes, last) = ([RecordedEntry](), 0, start)
+        while last < end, entries.isEmpty || entries.count < limit.items && bytes < limit.bytes {
+            last += 1
+            guard try rows.step(), let entry = LogContents.entry(rows), entry.index.value == last,
+                let outcome = UInt8(exactly: rows.integer(13)).flatMap(EntryOutcome.init(rawValue:)),
+                let keysIndex = UInt64(exactly: rows.integer(15))
+            else { throw Segment.corruption(connection, "table log, index \(last)", "the entry is missing or invalid") }
+            entries.append(RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(14), keysIndex: keysIndex))
+            bytes += entry.payload.size
         }
+        return entries
     }
 
     /// The counters and the term at an index within the segment.
@@ -176,13 +168,11 @@ package final class Segment {
         -> [(index: UInt64, time: Int64)]
     {
         var times: [(index: UInt64, time: Int64)] = []
-        try mapErrors { () throws(SQLiteError) in
-            try connection.forEachRow(
-                """
-                SELECT "index", time FROM log WHERE "index" > \(start) AND "index" <= \(end) AND \(condition) ORDER BY 1
-                """
-            ) { times.append((UInt64(clamping: $0.integer(0)), $0.integer(1))) }
-        }
+        try connection.forEachRow(
+            """
+            SELECT "index", time FROM log WHERE "index" > \(start) AND "index" <= \(end) AND \(condition) ORDER BY 1
+            """
+        ) { times.append((UInt64(clamping: $0.integer(0)), $0.integer(1))) }
         return times
     }
 
@@ -209,7 +199,7 @@ package final class Segment {
     }
 
     private func integer(_ sql: String) throws(StorageError) -> Int64? {
-        try mapErrors { () throws(SQLiteError) in try connection.integer(sql) }
+        try connection.integer(sql)
     }
 
     // MARK: Changes
@@ -276,24 +266,22 @@ package final class Segment {
         let usesIndex = hasKeyIndex && last - first > Segment.maxChangesToScan
         var ranges = keys.rangesToScan
         if !usesIndex, ranges.count > Segment.maxFullScans { ranges = [ranges[0].spanning(ranges[ranges.count - 1])] }
-        try mapErrors { () throws(SQLiteError) in
-            for range in ranges where !range.isEmpty {
-                let condition =
-                    switch range.end {
-                    case .single: "key = ?1"
-                    case .open: "key >= ?1"
-                    case .before: "key >= ?1 AND key < ?2"
-                    }
-                let rows = try connection.prepare(
-                    """
-                    SELECT \(columns) FROM changes \(usesIndex ? "INDEXED BY changes_key" : "NOT INDEXED")
-                    WHERE api = \(keys.space.rawValue) AND \(condition) AND change > \(first) AND change <= \(last) \(clauses)
-                    """)
-                defer { rows.reset() }
-                try rows.bind(1, blob: range.start)
-                if case .before(let end) = range.end { try rows.bind(2, blob: end) }
-                while try rows.step() { guard body(rows) else { return } }
-            }
+        for range in ranges where !range.isEmpty {
+            let condition =
+                switch range.end {
+                case .single: "key = ?1"
+                case .open: "key >= ?1"
+                case .before: "key >= ?1 AND key < ?2"
+                }
+            let rows = try connection.prepare(
+                """
+                SELECT \(columns) FROM changes \(usesIndex ? "INDEXED BY changes_key" : "NOT INDEXED")
+                WHERE api = \(keys.space.rawValue) AND \(condition) AND change > \(first) AND change <= \(last) \(clauses)
+                """)
+            defer { rows.reset() }
+            try rows.bind(1, blob: range.start)
+            if case .before(let end) = range.end { try rows.bind(2, blob: end) }
+            while try rows.step() { guard body(rows) else { return } }
         }
     }
 
@@ -313,11 +301,9 @@ package final class Segment {
     /// members may differ, and is comparable only within one process.
     func changeDigests(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [Int] {
         var (lastChanges, digests) = ([Int64](), [Int]())
-        try mapErrors { () throws(SQLiteError) in
-            try connection.forEachRow(
-                "SELECT last_change FROM log WHERE \"index\" > \(start) AND \"index\" <= \(end) ORDER BY \"index\""
-            ) { lastChanges.append($0.integer(0)) }
-        }
+        try connection.forEachRow(
+            "SELECT last_change FROM log WHERE \"index\" > \(start) AND \"index\" <= \(end) ORDER BY \"index\""
+        ) { lastChanges.append($0.integer(0)) }
         var number = try lastChange(upTo: start)
         for last in lastChanges {
             var digest = Int(last &- number)
@@ -345,23 +331,21 @@ package final class Segment {
         """
 
     func change(_ number: Int64) throws(StorageError) -> KeyChange {
-        try mapErrors { () throws(SQLiteError) in
-            let row = if let selectChange { selectChange } else { try connection.prepare(Segment.selectChangeSQL) }
-            selectChange = row
-            try row.bind(1, number)
-            defer { row.reset() }
-            guard try row.step(), let index = UInt64(exactly: row.integer(0)), (0..<max(0, number)).contains(row.integer(17)),
-                let space = UInt8(exactly: row.integer(1)).flatMap(KeySpace.init(rawValue:)),
-                let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:)),
-                row.isNull(5) == row.isNull(13), row.isNull(9) == row.isNull(14)
-            else { throw Segment.corruption(connection, "table changes, row \(number)", "it is missing or invalid") }
-            let requester = Requester(row.bytes(16))
-            return KeyChange(
-                space: space, key: row.bytes(2), index: index, ordinal: Int(number - 1 - row.integer(17)),
-                revision: row.integer(4),
-                time: row.integer(15), user: requester.user, client: requester.address, action: action,
-                before: state(row, space, from: 9, value: 14), after: state(row, space, from: 5, value: 13))
-        }
+        let row = if let selectChange { selectChange } else { try connection.prepare(Segment.selectChangeSQL) }
+        selectChange = row
+        try row.bind(1, number)
+        defer { row.reset() }
+        guard try row.step(), let index = UInt64(exactly: row.integer(0)), (0..<max(0, number)).contains(row.integer(17)),
+            let space = UInt8(exactly: row.integer(1)).flatMap(KeySpace.init(rawValue:)),
+            let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:)),
+            row.isNull(5) == row.isNull(13), row.isNull(9) == row.isNull(14)
+        else { throw Segment.corruption(connection, "table changes, row \(number)", "it is missing or invalid") }
+        let requester = Requester(row.bytes(16))
+        return KeyChange(
+            space: space, key: row.bytes(2), index: index, ordinal: Int(number - 1 - row.integer(17)),
+            revision: row.integer(4),
+            time: row.integer(15), user: requester.user, client: requester.address, action: action,
+            before: state(row, space, from: 9, value: 14), after: state(row, space, from: 5, value: 13))
     }
 
     private func state(_ row: Statement, _ space: KeySpace, from first: Int32, value: Int32) -> KeyState? {

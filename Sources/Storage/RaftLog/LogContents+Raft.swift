@@ -11,15 +11,11 @@ extension LogContents {
     /// Terms never decrease, so an exponential search followed by a binary search finds the end of each run: about forty primary
     /// key lookups per term, regardless of the number of entries.
     package func termRuns(upTo last: Index) throws(StorageError) -> [TermRun] {
-        let selectTerm = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT term FROM log WHERE \"index\" = ?")
-        }
+        let selectTerm = try connection.prepare("SELECT term FROM log WHERE \"index\" = ?")
         func term(at index: UInt64) throws(StorageError) -> Term {
-            let found: Int64? = try mapErrors { () throws(SQLiteError) in
-                try selectTerm.bind(1, Int64(clamping: index))
-                defer { selectTerm.reset() }
-                return try selectTerm.step() ? selectTerm.integer(0) : nil
-            }
+            try selectTerm.bind(1, Int64(clamping: index))
+            defer { selectTerm.reset() }
+            let found: Int64? = try selectTerm.step() ? selectTerm.integer(0) : nil
             guard let found, found >= 0 else { throw corruption(Index(index), "the entry is missing") }
             return Term(UInt64(found))
         }
@@ -71,17 +67,13 @@ extension LogContents {
 
     /// The membership entries in order, found through their partial index. The checksum chain is not verified.
     package func membershipEntries(after first: Index, upTo last: Index) throws(StorageError) -> [LogEntry] {
-        let rows = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare(
-                "SELECT \(LogContents.columns) FROM log WHERE kind = 2 AND \"index\" > ? AND \"index\" <= ? ORDER BY \"index\"")
-        }
-        try mapErrors { () throws(SQLiteError) in
-            try rows.bind(1, Int64(clamping: first.value))
-            try rows.bind(2, Int64(clamping: last.value))
-        }
+        let rows = try connection.prepare(
+            "SELECT \(LogContents.columns) FROM log WHERE kind = 2 AND \"index\" > ? AND \"index\" <= ? ORDER BY \"index\"")
+        try rows.bind(1, Int64(clamping: first.value))
+        try rows.bind(2, Int64(clamping: last.value))
         defer { rows.reset() }
         var entries: [LogEntry] = []
-        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
+        while try rows.step() {
             guard let entry = LogContents.entry(rows) else {
                 throw corruption(Index(UInt64(max(rows.integer(0), 0))), "a number is out of range")
             }

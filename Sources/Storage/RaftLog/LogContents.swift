@@ -13,10 +13,8 @@ package struct LogContents {
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         let file = connection.path
-        let row = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT member_id, cluster_id, origin, checksum FROM identity")
-        }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else {
+        let row = try connection.prepare("SELECT member_id, cluster_id, origin, checksum FROM identity")
+        guard try row.step() else {
             throw .corrupted(file: file, location: "table identity", reason: "it is empty")
         }
         guard let member = MemberID(hex: row.text(0)), let cluster = MemberID(hex: row.text(1)), member != .none else {
@@ -34,7 +32,7 @@ package struct LogContents {
 
     /// The index of the last entry, or the compaction point if the log is empty.
     package func last() throws(StorageError) -> Index {
-        let last = try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT max(\"index\") FROM log") } ?? 0
+        let last = try connection.integer("SELECT max(\"index\") FROM log") ?? 0
         return max(compactionPoint.position.index, Index(UInt64(max(last, 0))))
     }
 
@@ -59,21 +57,19 @@ package struct LogContents {
 
     /// The first of the last `count` entries that together fit in `bytes`; the last entry if it alone is larger.
     private func start(ofLast count: UInt64, bytes: Int) throws(StorageError) -> Index {
-        try mapErrors { () throws(SQLiteError) in
-            let rows = try connection.prepare(
-                "SELECT \"index\", length(CAST(path AS BLOB)) + length(CAST(value AS BLOB)) FROM log ORDER BY \"index\" DESC LIMIT \(count)"
-            )
-            defer { rows.reset() }
-            var start: Int64 = 1
-            var remainingBytes = Int64(bytes)
-            while try rows.step() {
-                remainingBytes -= rows.integer(1)
-                guard remainingBytes >= 0 || start == 1 else { break }
-                start = max(rows.integer(0), 1)
-                if remainingBytes < 0 { break }
-            }
-            return Index(UInt64(start))
+        let rows = try connection.prepare(
+            "SELECT \"index\", length(CAST(path AS BLOB)) + length(CAST(value AS BLOB)) FROM log ORDER BY \"index\" DESC LIMIT \(count)"
+        )
+        defer { rows.reset() }
+        var start: Int64 = 1
+        var remainingBytes = Int64(bytes)
+        while try rows.step() {
+            remainingBytes -= rows.integer(1)
+            guard remainingBytes >= 0 || start == 1 else { break }
+            start = max(rows.integer(0), 1)
+            if remainingBytes < 0 { break }
         }
+        return Index(UInt64(start))
     }
 
     /// Up to `limit` entries after `index`, with their checksum chain verified. Only the first entry may exceed `bytes`.
@@ -92,10 +88,8 @@ package struct LogContents {
     /// The stored link of an entry or of the compaction point.
     package func link(at index: Index) throws(StorageError) -> ChainLink {
         if index == compactionPoint.position.index { return compactionPoint }
-        let row = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT term, checksum FROM log WHERE \"index\" = \(index.value)")
-        }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }), row.integer(0) >= 0,
+        let row = try connection.prepare("SELECT term, checksum FROM log WHERE \"index\" = \(index.value)")
+        guard try row.step(), row.integer(0) >= 0,
             let checksum = UInt32(exactly: row.integer(1))
         else { throw corruption(index, "the entry is missing") }
         defer { row.reset() }
@@ -106,13 +100,11 @@ package struct LogContents {
     package func visit(
         from start: ChainLink, _ body: (LogEntry, UInt32) throws(StorageError) -> Bool
     ) throws(StorageError) {
-        let rows = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" > ? ORDER BY \"index\"")
-        }
-        try mapErrors { () throws(SQLiteError) in try rows.bind(1, Int64(bitPattern: start.position.index.value)) }
+        let rows = try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" > ? ORDER BY \"index\"")
+        try rows.bind(1, Int64(bitPattern: start.position.index.value))
         defer { rows.reset() }
         var link = start
-        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
+        while try rows.step() {
             let expected = link.position.index.next
             guard rows.integer(0) == Int64(bitPattern: expected.value) else {
                 throw corruption(expected, "the entry is missing; the next one is \(rows.integer(0))")

@@ -46,11 +46,9 @@ package enum LogCopy {
 
     /// Releases the free pages that preallocating the WAL left in a new log.
     package static func shrink(_ path: String) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in
-            let connection = try Connection(path, as: .durableWriter)
-            defer { connection.close() }
-            try connection.execute("VACUUM")
-            try connection.checkpoint(.restart)
-        }
+        let connection = try Connection(path, as: .durableWriter)
+        defer { connection.close() }
+        try connection.execute("VACUUM")
+        try connection.checkpoint(.restart)
     }
 }

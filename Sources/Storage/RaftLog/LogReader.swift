@@ -12,16 +12,14 @@ package final class LogReader {
     private let selectEntries: Statement
 
     package init(_ path: String) throws(StorageError) {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
-        do { try Migrator.requireKnown(connection, Schema.log) } catch { throw StorageError(error) }
+        let connection = try Connection(path, as: .reader)
+        try Migrator.requireKnown(connection, Schema.log)
         self.connection = connection
-        (selectCompactionPoint, selectLink, selectEntries) = try mapErrors { () throws(SQLiteError) in
-            (
-                try connection.prepare(RowChecksum.compactionPointSQL),
-                try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
-                try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
-            )
-        }
+        (selectCompactionPoint, selectLink, selectEntries) = (
+            try connection.prepare(RowChecksum.compactionPointSQL),
+            try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
+            try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
+        )
     }
 
     package func close() { connection.close() }
@@ -52,40 +50,35 @@ package final class LogReader {
 
     /// The position and chain checksum of an entry or of the compaction point.
     package func link(at index: Index) throws(StorageError) -> ChainLink? {
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        try connection.execute("BEGIN")
         defer { connection.rollBack() }
         return try storedLink(index)
     }
 
     private func visit(from first: Index, _ body: (LogEntry) -> Bool) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        try connection.execute("BEGIN")
         defer { connection.rollBack() }
         guard first > 0, var link = try storedLink(first.previous) else { return }
-        do throws(SQLiteError) {
-            try selectEntries.bind(1, Int64(clamping: first.value))
-            defer { selectEntries.reset() }
-            while try selectEntries.step() {
-                let expected = link.position.index.next
-                guard let entry = LogContents.entry(selectEntries), entry.index == expected, entry.term >= link.position.term,
-                    selectEntries.integer(13) == Int64(entry.checksum(after: link.checksum))
-                else {
-                    throw SQLiteError(
-                        extendedCode: 11, message: "the entry is missing, or it or its predecessor was modified",
-                        file: connection.path, sql: "table log, index \(expected)")
-                }
-                link = ChainLink(position: entry.position, checksum: UInt32(truncatingIfNeeded: selectEntries.integer(13)))
-                if !body(entry) { return }
+        try selectEntries.bind(1, Int64(clamping: first.value))
+        defer { selectEntries.reset() }
+        while try selectEntries.step() {
+            let expected = link.position.index.next
+            guard let entry = LogContents.entry(selectEntries), entry.index == expected, entry.term >= link.position.term,
+                selectEntries.integer(13) == Int64(entry.checksum(after: link.checksum))
+            else {
+                throw StorageError(
+                    extendedCode: 11, message: "the entry is missing, or it or its predecessor was modified",
+                    file: connection.path, sql: "table log, index \(expected)")
             }
-        } catch { throw StorageError(error) }
+            link = ChainLink(position: entry.position, checksum: UInt32(truncatingIfNeeded: selectEntries.integer(13)))
+            if !body(entry) { return }
+        }
     }
 
     private func storedLink(_ index: Index) throws(StorageError) -> ChainLink? {
         if index == 0 { return try compactionPoint() == nil ? .origin : nil }
-        let entryLink = try mapErrors { () throws(SQLiteError) -> ChainLink? in
-            try selectLink.bind(1, Int64(clamping: index.value))
-            return try selectLink.firstLink()
-        }
-        if let entryLink { return entryLink }
+        try selectLink.bind(1, Int64(clamping: index.value))
+        if let entryLink = try selectLink.firstLink() { return entryLink }
         guard let link = try compactionPoint(), link.position.index == index else { return nil }
         return link
     }
@@ -93,14 +86,14 @@ package final class LogReader {
     /// The verified compaction point, or nil if the log was never compacted.
     private func compactionPoint() throws(StorageError) -> ChainLink? {
         defer { selectCompactionPoint.reset() }
-        guard try mapErrors({ () throws(SQLiteError) in try selectCompactionPoint.step() }) else { return nil }
+        guard try selectCompactionPoint.step() else { return nil }
         return try RowChecksum.compactionPoint(selectCompactionPoint, file: connection.path)
     }
 }
 
 extension Statement {
     /// The index, term and checksum of the first row.
-    fileprivate func firstLink() throws(SQLiteError) -> ChainLink? {
+    fileprivate func firstLink() throws(StorageError) -> ChainLink? {
         defer { reset() }
         guard try step(), integer(0) >= 0, integer(1) >= 0, let checksum = UInt32(exactly: integer(2)) else { return nil }
         return ChainLink(

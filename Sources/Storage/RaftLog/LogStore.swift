@@ -67,7 +67,7 @@ package final class LogStore {
     /// Whether the file exists and belongs to a member. A crash during creation leaves a file without an identity.
     package static func hasIdentity(_ path: String) throws(StorageError) -> Bool {
         guard FileOperations.exists(path) else { return false }
-        func hasIdentityRow(_ profile: ConnectionProfile) throws(SQLiteError) -> Bool {
+        func hasIdentityRow(_ profile: ConnectionProfile) throws(StorageError) -> Bool {
             let connection = try Connection(path, as: profile)
             defer { connection.close() }
             guard try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'identity'") ?? 0 > 0
@@ -79,7 +79,7 @@ package final class LogStore {
         // The database file alone usually suffices, which avoids reading a long WAL.
         if (try? hasIdentityRow(.immutable)) == true { return true }
         _ = try LogFiles.frames(inWALOf: path)
-        return try mapErrors { () throws(SQLiteError) in try hasIdentityRow(.reader) }
+        return try hasIdentityRow(.reader)
     }
 
     /// Creates a log whose first entry follows `start`.
@@ -90,39 +90,37 @@ package final class LogStore {
         entries: [LogEntry] = []
     ) throws(StorageError) {
         try FileOperations.remove(LogFiles.endMarkerPath(of: path))
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
+        let connection = try Connection(path, as: .durableWriter)
         try migrate(connection, to: FormatVersion.initial)
-        try mapErrors { () throws(SQLiteError) in
-            try connection.transaction { () throws(SQLiteError) in
-                let row = try connection.prepare("INSERT INTO identity VALUES (1, ?, ?, datetime('now'), ?, ?)")
-                try row.bind(1, text: identity.member.description)
-                try row.bind(2, text: identity.cluster.description)
-                try row.bind(3, text: identity.origin)
-                try row.bind(4, Int64(identity.checksum))
-                try row.run()
-                let state = try connection.prepare("INSERT INTO hard_state VALUES (1, ?, ?, ?, ?)")
-                try bind(hardState, to: state)
-                try state.run()
-                if start != .origin { try recordCompactionPoint(start, connection) }
-                let insert = try RowInserter(connection, into: "log", columns: 14)
-                insert.expect(entries.count)
-                var checksum = start.checksum
-                for entry in entries {
-                    checksum = entry.checksum(after: checksum)
-                    try LogStore.insert(entry, checksum, insert)
-                }
+        try connection.transaction { () throws(StorageError) in
+            let row = try connection.prepare("INSERT INTO identity VALUES (1, ?, ?, datetime('now'), ?, ?)")
+            try row.bind(1, text: identity.member.description)
+            try row.bind(2, text: identity.cluster.description)
+            try row.bind(3, text: identity.origin)
+            try row.bind(4, Int64(identity.checksum))
+            try row.run()
+            let state = try connection.prepare("INSERT INTO hard_state VALUES (1, ?, ?, ?, ?)")
+            try bind(hardState, to: state)
+            try state.run()
+            if start != .origin { try recordCompactionPoint(start, connection) }
+            let insert = try RowInserter(connection, into: "log", columns: 14)
+            insert.expect(entries.count)
+            var checksum = start.checksum
+            for entry in entries {
+                checksum = entry.checksum(after: checksum)
+                try LogStore.insert(entry, checksum, insert)
             }
-            try preallocateWAL(connection)
         }
+        try preallocateWAL(connection)
         connection.close()
     }
 
     /// Grows the WAL to its working size once, because overwriting it is a third cheaper than extending it.
-    private static func preallocateWAL(_ connection: Connection) throws(SQLiteError) {
+    private static func preallocateWAL(_ connection: Connection) throws(StorageError) {
         let pageBytes = try connection.pageBytes()
         let bytes = min(LogCheckpointPolicy.preallocatedBytes, SpaceBudget(diskOf: connection.path).walBytes)
         let frames = FileSystem.simulated?.logFrames ?? bytes / pageBytes
-        try connection.transaction { () throws(SQLiteError) in
+        try connection.transaction { () throws(StorageError) in
             try connection.execute("CREATE TABLE growth(filler BLOB)")
             try connection.execute("INSERT INTO growth VALUES (zeroblob(\((frames - 64) * pageBytes)))")
         }
@@ -134,7 +132,7 @@ package final class LogStore {
 
     /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
     /// commit must touch a page, or SQLite writes nothing.
-    private static func restartWAL(_ connection: Connection) throws(SQLiteError) {
+    private static func restartWAL(_ connection: Connection) throws(StorageError) {
         try connection.execute("PRAGMA user_version = \(try connection.integer("PRAGMA user_version") ?? 0)")
     }
 
@@ -144,7 +142,7 @@ package final class LogStore {
         let walFrames = try LogFiles.frames(inWALOf: path)
         framesDropped = walFrames.dropped
         try WALFile.syncLastCommit(path + "-wal", frames: walFrames.committed)
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .durableWriter) }
+        let connection = try Connection(path, as: .durableWriter)
         try LogStore.migrate(connection, to: FormatVersion.initial)
         // Check before reading any table: a malicious view substituted for it would run.
         try Schema.require(connection, Schema.log)
@@ -157,25 +155,23 @@ package final class LogStore {
         compactionPoint = contents.compactionPoint
         tail = try contents.verifiedTail(rows: LogStore.quickCheckRows)
         try contents.requireHardState(consistentWith: tail)
-        let statements = try mapErrors { () throws(SQLiteError) in
-            (
-                try RowInserter(connection, into: "log", columns: 14),
-                try connection.prepare("UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1"),
-                try connection.prepare("DELETE FROM log WHERE \"index\" <= ?"),
-                try connection.prepare("DELETE FROM log WHERE \"index\" >= ?"),
-                try connection.prepare("SELECT term, checksum FROM log WHERE \"index\" = ?")
-            )
-        }
+        let statements = (
+            try RowInserter(connection, into: "log", columns: 14),
+            try connection.prepare("UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1"),
+            try connection.prepare("DELETE FROM log WHERE \"index\" <= ?"),
+            try connection.prepare("DELETE FROM log WHERE \"index\" >= ?"),
+            try connection.prepare("SELECT term, checksum FROM log WHERE \"index\" = ?")
+        )
         (insert, saveHardState, deletePrefix, deleteTail, selectLink) = statements
         frames = connection.countFrames()
-        frameBytes = try mapErrors { () throws(SQLiteError) in try connection.pageBytes() } + 24
+        frameBytes = try connection.pageBytes() + 24
         guard tail.position.index >= compactionPoint.position.index else {
             throw .corrupted(
                 file: path, location: "table log",
                 reason: "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)")
         }
         // Detect a truncated file: it lacks more pages than the WAL can hold.
-        let pages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA page_count") ?? 0 }
+        let pages = try connection.integer("PRAGMA page_count") ?? 0
         let pageBytes = frameBytes - 24
         guard Int(pages) * pageBytes <= (FileOperations.size(path) ?? 0) + walFrames.committed * pageBytes + 65536 else {
             throw .corrupted(file: path, location: "the file", reason: "it was truncated; \(StorageError.corruptLogRemedy)")
@@ -184,7 +180,7 @@ package final class LogStore {
         // waits until it is due, because running it now would double the start-up time.
         guard framesDropped > 0, FileOperations.hasSpaceToCheckpoint(at: path) else { return }
         do {
-            try mapErrors { () throws(SQLiteError) in _ = try connection.checkpoint(.restart, timeoutMilliseconds: 200) }
+            _ = try connection.checkpoint(.restart, timeoutMilliseconds: 200)
         } catch .diskFull {} catch { throw error }
     }
 
@@ -217,7 +213,7 @@ package final class LogStore {
     package func close() throws(StorageError) {
         do {
             if try checkpoint(.restart, timeoutMilliseconds: 200) {
-                try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+                try LogStore.restartWAL(connection)
             }
         } catch .diskFull {} catch { throw error }
         closeWithoutWriting()
@@ -247,7 +243,7 @@ package final class LogStore {
         if let first = changes.compactMap(\.truncateFrom).min() { try lowerEndMarker(to: first.previous) }
         Failpoint.hit("log.append.begin")
         do {
-            try connection.transaction { () throws(SQLiteError) in
+            try connection.transaction { () throws(StorageError) in
                 if let newHardState { try save(newHardState) }
                 insert.expect(0)
                 for (offset, change) in changes.enumerated() {
@@ -269,7 +265,7 @@ package final class LogStore {
             }
         } catch {
             connection.rollBack()
-            throw StorageError(error)
+            throw error
         }
         Failpoint.hit("log.append.after-commit")
         tail = link
@@ -283,19 +279,19 @@ package final class LogStore {
     /// Raises the known commit index, which the owner learns before it is persisted.
     package func advanceCommitIndex(_ index: Index) { committed = max(committed, index) }
 
-    private func save(_ state: HardState) throws(SQLiteError) {
+    private func save(_ state: HardState) throws(StorageError) {
         try LogStore.bind(state, to: saveHardState)
         try saveHardState.run()
     }
 
-    private static func bind(_ state: HardState, to statement: Statement) throws(SQLiteError) {
+    private static func bind(_ state: HardState, to statement: Statement) throws(StorageError) {
         try statement.bind(1, Int64(bitPattern: state.term.value))
         try statement.bind(2, text: state.vote == .none ? "" : state.vote.description)
         try statement.bind(3, Int64(bitPattern: state.commit.value))
         try statement.bind(4, Int64(RowChecksum.of(state)))
     }
 
-    private static func insert(_ entry: LogEntry, _ checksum: UInt32, _ inserter: RowInserter) throws(SQLiteError) {
+    private static func insert(_ entry: LogEntry, _ checksum: UInt32, _ inserter: RowInserter) throws(StorageError) {
         let payload = entry.payload
         let (row, before) = inserter.next()
         try row.bind(before + 1, Int64(bitPattern: entry.index.value))
@@ -338,9 +334,7 @@ package final class LogStore {
     @discardableResult
     func checkpoint(_ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
         if let free = FileOperations.freeBytes(connection.path), try free < connection.checkpointGrowthBytes() { return false }
-        let result = try mapErrors { () throws(SQLiteError) in
-            try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)
-        }
+        let result = try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)
         backlog.recordAttempt(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
         return result.isComplete
     }
@@ -367,12 +361,12 @@ package final class LogStore {
             var isCheckpointed = try checkpoint(.restart, timeoutMilliseconds: 50)
             // Also after a checkpoint that did not fit: pages beyond the new end of the file are not copied.
             if blockedWALBytes == 0, try shouldVacuum(maxFreePageBytes) {
-                try mapErrors { () throws(SQLiteError) in try connection.execute("VACUUM") }
+                try connection.execute("VACUUM")
                 isCheckpointed = try checkpoint(.restart, timeoutMilliseconds: 50)
             }
             // SQLite applies `journal_size_limit` at the first commit after a restart of the WAL.
             if isCheckpointed, isWALFileTooLong {
-                try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+                try LogStore.restartWAL(connection)
             }
         } catch {
             guard error.writeStall != nil else { throw error }
@@ -384,7 +378,7 @@ package final class LogStore {
     }
 
     private func shouldVacuum(_ maxFreePageBytes: Int) throws(StorageError) -> Bool {
-        let pages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") ?? 0 }
+        let pages = try connection.integer("PRAGMA freelist_count") ?? 0
         let (free, used) = (Int(pages) * frameBytes, try bytesUsed())
         guard free > max(maxFreePageBytes, used), used <= LogStore.maxVacuumBytes else { return false }
         // The rebuilt log goes through the WAL.
@@ -395,7 +389,7 @@ package final class LogStore {
     private func limitWALFile() throws(StorageError) {
         let limit = LogCheckpointPolicy.maxWALFileBytes(budget)
         guard limit != walSizeLimit else { return }
-        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(limit)") }
+        try connection.execute("PRAGMA journal_size_limit=\(limit)")
         walSizeLimit = limit
     }
 
@@ -420,14 +414,12 @@ package final class LogStore {
 
     /// The approximate size of the entries in the file.
     package func bytesUsed() throws(StorageError) -> Int {
-        try mapErrors { () throws(SQLiteError) in
-            let pages = try connection.integer("PRAGMA page_count") ?? 0
-            let free = try connection.integer("PRAGMA freelist_count") ?? 0
-            return Int(max(0, pages - free)) * (try connection.pageBytes())
-        }
+        let pages = try connection.integer("PRAGMA page_count") ?? 0
+        let free = try connection.integer("PRAGMA freelist_count") ?? 0
+        return Int(max(0, pages - free)) * (try connection.pageBytes())
     }
 
-    private static func recordCompactionPoint(_ link: ChainLink, _ connection: Connection) throws(SQLiteError) {
+    private static func recordCompactionPoint(_ link: ChainLink, _ connection: Connection) throws(StorageError) {
         let row = try connection.prepare("INSERT OR REPLACE INTO snapshots VALUES (?, ?, ?, datetime('now'), ?)")
         try row.bind(1, Int64(bitPattern: link.position.index.value))
         try row.bind(2, Int64(bitPattern: link.position.term.value))
@@ -442,7 +434,7 @@ package final class LogStore {
     }
 
     private static func migrate(_ connection: Connection, to format: Int) throws(StorageError) {
-        do { _ = try Migrator.migrate(connection, Schema.log, upTo: format) } catch { throw StorageError(error) }
+        _ = try Migrator.migrate(connection, Schema.log, upTo: format)
     }
 }
 
@@ -487,20 +479,16 @@ extension LogStore {
         guard last > start else { return true }
         let contents = try LogContents(connection)
         Failpoint.hit("log.cut.begin")
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN IMMEDIATE") }
+        try connection.execute("BEGIN IMMEDIATE")
         defer { connection.rollBack() }
-        let end = try mapErrors { () throws(SQLiteError) in
-            try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), shouldStop)
-        }
+        let end = try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), shouldStop)
         let link = try contents.link(at: Index(end))
-        try mapErrors { () throws(SQLiteError) in
-            try LogStore.recordCompactionPoint(link, connection)
-            try deleteRows(upTo: end)
-            try connection.execute(
-                "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
-            Failpoint.hit("log.cut.before-commit")
-            try connection.execute("COMMIT")
-        }
+        try LogStore.recordCompactionPoint(link, connection)
+        try deleteRows(upTo: end)
+        try connection.execute(
+            "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
+        Failpoint.hit("log.cut.before-commit")
+        try connection.execute("COMMIT")
         compactionPoint = link
         Failpoint.hit("log.cut.after-commit")
         return end == last
@@ -508,9 +496,9 @@ extension LogStore {
 
     /// Deletes in growing batches, because rows may be of any size. Returns the first row that is left.
     private func deleteRows(after start: UInt64, before limit: UInt64, _ shouldStop: (Int) -> Bool)
-        throws(SQLiteError) -> UInt64
+        throws(StorageError) -> UInt64
     {
-        func freePages() throws(SQLiteError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
+        func freePages() throws(StorageError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
         let (freeBefore, pageBytes) = (try freePages(), try connection.pageBytes())
         var next = start + 1
         while next < limit {
@@ -521,7 +509,7 @@ extension LogStore {
         return next
     }
 
-    private func deleteRows(upTo index: UInt64) throws(SQLiteError) {
+    private func deleteRows(upTo index: UInt64) throws(StorageError) {
         try deletePrefix.bind(1, Int64(bitPattern: index))
         try deletePrefix.run()
     }
@@ -532,23 +520,21 @@ extension LogStore {
     /// The last committed entry from before `time`, or else the compaction point. After a step of the clock, the search may find
     /// an earlier such entry.
     package func lastCommittedIndex(before time: Int64) throws(StorageError) -> Index {
-        try mapErrors { () throws(SQLiteError) in
-            var (low, high) = (compactionPoint.position.index.value, min(committed, tail.position.index).value)
-            while low < high {
-                let middle = high - (high - low) / 2
-                // An entry without a time is as old as the one before it.
-                let found = try connection.integer(
-                    "SELECT time FROM log WHERE \"index\" <= \(middle) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
-                if let found, found >= time { high = middle - 1 } else { low = middle }
-            }
-            let hasTime = try connection.integer("SELECT 1 FROM log WHERE \"index\" <= \(low) AND time <> 0 LIMIT 1") != nil
-            return hasTime ? Index(low) : compactionPoint.position.index
+        var (low, high) = (compactionPoint.position.index.value, min(committed, tail.position.index).value)
+        while low < high {
+            let middle = high - (high - low) / 2
+            // An entry without a time is as old as the one before it.
+            let found = try connection.integer(
+                "SELECT time FROM log WHERE \"index\" <= \(middle) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+            if let found, found >= time { high = middle - 1 } else { low = middle }
         }
+        let hasTime = try connection.integer("SELECT 1 FROM log WHERE \"index\" <= \(low) AND time <> 0 LIMIT 1") != nil
+        return hasTime ? Index(low) : compactionPoint.position.index
     }
 
     /// While it is on, a compaction writes zeros over the pages that it frees.
     package func setSecureDelete(_ isOn: Bool) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA secure_delete=\(isOn ? "ON" : "OFF")") }
+        try connection.execute("PRAGMA secure_delete=\(isOn ? "ON" : "OFF")")
     }
 
     /// Empties the WAL. Returns false if a reader or a full disk prevents that.
@@ -562,7 +548,7 @@ extension LogStore {
             // First, because each `VACUUM` would add the whole log to a WAL that a reader pins.
             guard try emptyWAL(reserving: walBytes) else { return false }
             guard rebuilds else { return true }
-            try mapErrors { () throws(SQLiteError) in try connection.execute("VACUUM") }
+            try connection.execute("VACUUM")
             Failpoint.hit("log.erase.after-vacuum")
             return try emptyWAL(reserving: walBytes)
         } catch {
@@ -577,7 +563,7 @@ extension LogStore {
         // The next commit extends the file with zeros. If a power loss undid the truncation, they would corrupt the old frames.
         try FileOperations.synchronize(wal)
         Failpoint.hit("log.erase.after-truncate")
-        try mapErrors { () throws(SQLiteError) in try LogStore.restartWAL(connection) }
+        try LogStore.restartWAL(connection)
         // On a full disk, votes and compactions have only this space. If it cannot be reserved, the WAL grows with its commits.
         let descriptor = open(wal, O_RDWR | O_CLOEXEC)
         if descriptor >= 0 {
@@ -616,7 +602,7 @@ extension LogStore {
         state.commit = link.position.index
         try lowerEndMarker(to: link.position.index)
         do {
-            try connection.transaction { () throws(SQLiteError) in
+            try connection.transaction { () throws(StorageError) in
                 try connection.execute("DELETE FROM log")
                 try connection.execute("DELETE FROM snapshots")
                 try LogStore.recordCompactionPoint(link, connection)
@@ -630,7 +616,7 @@ extension LogStore {
             }
         } catch {
             connection.rollBack()
-            throw StorageError(error)
+            throw error
         }
         Failpoint.hit("install.log-reset")
         (compactionPoint, tail, hardState) = (link, link, state)
@@ -641,10 +627,10 @@ extension LogStore {
     /// Clears the record of the pending swap.
     package func finishInstall() throws(StorageError) {
         do {
-            try connection.transaction { () throws(SQLiteError) in try connection.execute("DELETE FROM install") }
+            try connection.transaction { () throws(StorageError) in try connection.execute("DELETE FROM install") }
         } catch {
             connection.rollBack()
-            throw StorageError(error)
+            throw error
         }
         Failpoint.hit("install.finished")
     }
@@ -652,11 +638,9 @@ extension LogStore {
 
 extension LogContents {
     package func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
-        let row = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT \"index\", term, state_hash FROM install")
-        }
+        let row = try connection.prepare("SELECT \"index\", term, state_hash FROM install")
         defer { row.reset() }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else { return nil }
+        guard try row.step() else { return nil }
         guard row.integer(0) >= 0, row.integer(1) >= 0 else {
             throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
         }
@@ -694,7 +678,7 @@ extension LogStore {
     }
 
     /// Removes the entries from `first` on, and returns the link of the new last entry. Requires an open transaction.
-    private func truncate(from first: Index) throws(SQLiteError) -> ChainLink {
+    private func truncate(from first: Index) throws(StorageError) -> ChainLink {
         try deleteTail.bind(1, Int64(bitPattern: first.value))
         try deleteTail.run()
         Failpoint.hit("log.truncate.deleted")
@@ -703,7 +687,7 @@ extension LogStore {
         try selectLink.bind(1, Int64(bitPattern: last.value))
         defer { selectLink.reset() }
         guard try selectLink.step(), selectLink.integer(0) >= 0, let checksum = UInt32(exactly: selectLink.integer(1)) else {
-            throw SQLiteError(
+            throw StorageError(
                 extendedCode: 11, message: "the entry is missing", file: connection.path, sql: "table log, index \(last)")
         }
         return ChainLink(position: LogPosition(index: last, term: Term(UInt64(selectLink.integer(0)))), checksum: checksum)

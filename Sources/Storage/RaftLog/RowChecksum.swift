@@ -24,11 +24,9 @@ enum RowChecksum {
         func corruption(_ column: String, _ reason: String) -> StorageError {
             .corrupted(file: connection.path, location: "table hard_state\(column)", reason: reason)
         }
-        let row = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT term, vote, \"commit\", checksum FROM hard_state")
-        }
+        let row = try connection.prepare("SELECT term, vote, \"commit\", checksum FROM hard_state")
         defer { row.reset() }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else { throw corruption("", "it is empty") }
+        guard try row.step() else { throw corruption("", "it is empty") }
         guard row.integer(0) >= 0 else { throw corruption(", term", "it is negative") }
         guard row.integer(2) >= 0 else { throw corruption(", commit", "it is negative") }
         let text = row.text(1)
@@ -48,9 +46,9 @@ enum RowChecksum {
 
     /// Nil if the log was never compacted.
     static func readCompactionPoint(_ connection: Connection) throws(StorageError) -> ChainLink? {
-        let row = try mapErrors { () throws(SQLiteError) in try connection.prepare(compactionPointSQL) }
+        let row = try connection.prepare(compactionPointSQL)
         defer { row.reset() }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }) else { return nil }
+        guard try row.step() else { return nil }
         return try compactionPoint(row, file: connection.path)
     }
 

@@ -1,6 +1,5 @@
 import History
 import HistoryStore
-import Members
 import OperatorText
 import StateStore
 import StateTransfer
@@ -181,7 +180,7 @@ extension HistoryExtent {
     fileprivate func rejection(_ problem: String) -> RecoveryError {
         let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
         // Such a file is intact, so an earlier state would lose writes for no reason.
-        if let newer = facts.first(where: { $0.hasSuffix(FormatVersion.advice) }) {
+        if let newer = unreadable.map(\.error).first(where: \.isNewerFormat) {
             return .rejected("\(path): \(problem)\n  restorable with this release: \(restorableText)\n\(newer)")
         }
         let fetch = "fetch the missing files from another copy of the archive, or from a member's history directory"

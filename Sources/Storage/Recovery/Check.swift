@@ -1,5 +1,4 @@
 import HistoryStore
-import Members
 import Repair
 import StateTransfer
 import StorageFiles
@@ -10,9 +9,7 @@ package enum Check {
     package static func run(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> FullVerification {
         let result = FullVerification(try ReadOnlyOpen.directory(path), progress: progress)
         // A finding would come with advice on how to repair it.
-        if let newer = result.findings.first(where: { $0.problem.hasSuffix(FormatVersion.advice) }) {
-            throw .rejected(newer.problem)
-        }
+        if let newer = result.findings.first(where: \.isNewerFormat) { throw .newerFormat(newer.problem) }
         return result
     }
 

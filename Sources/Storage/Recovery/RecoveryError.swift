@@ -6,17 +6,20 @@ package enum RecoveryError: Error, CustomStringConvertible, Sendable {
     case inaccessible(String)
     /// The input is corrupt or unsuitable, or a precondition does not hold.
     case rejected(String)
+    /// A later release wrote the input, which is intact.
+    case newerFormat(String)
 
     package init(_ error: StorageError) {
         switch error {
         case .rejected, .corrupted: self = .rejected(error.description)
-        case .diskFull, .locked, .removed, .failed: self = .inaccessible(error.description)
+        case .newerFormat: self = .newerFormat(error.description)
+        case .diskFull, .locked, .removed, .sqlite, .failed: self = .inaccessible(error.description)
         }
     }
 
     package var description: String {
         switch self {
-        case .inaccessible(let text), .rejected(let text): text
+        case .inaccessible(let text), .rejected(let text), .newerFormat(let text): text
         }
     }
 }

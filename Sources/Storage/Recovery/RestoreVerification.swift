@@ -22,6 +22,8 @@ package struct RestoreVerification: Sendable {
     package private(set) var backup: CopyManifest?
     package private(set) var timelines: [TimelineResult] = []
     package private(set) var problems: [String] = []
+    /// Whether one of the problems is a file that a later release wrote.
+    package private(set) var hasNewerFormat = false
     package private(set) var notices: [String] = []
 
     /// - Parameters:
@@ -45,6 +47,7 @@ package struct RestoreVerification: Sendable {
             } catch .inaccessible(let text) {
                 throw .inaccessible("\(text); if the scratch directory is the cause, choose another place with --scratch-dir")
             } catch {
+                if case .newerFormat = error { hasNewerFormat = true }
                 problems.append(error.description)
             }
             return
@@ -122,6 +125,7 @@ package struct RestoreVerification: Sendable {
     }
 
     private mutating func report(_ error: StorageError) {
+        if error.isNewerFormat { hasNewerFormat = true }
         if !problems.contains(error.description) { problems.append(error.description) }
     }
 }

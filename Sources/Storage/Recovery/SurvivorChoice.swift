@@ -18,6 +18,8 @@ package struct Survivor: Sendable {
     package private(set) var status: DirectoryStatus?
     package private(set) var corruption: Check.Corruption?
     package fileprivate(set) var exclusion: (kind: Exclusion, reason: String)?
+    /// Whether a later release wrote the directory.
+    private(set) var hasNewerFormat = false
 
     /// Verifies the whole directory, because the new cluster will have no other copy.
     init(_ path: String, progress: ProgressReport?) {
@@ -31,14 +33,19 @@ package struct Survivor: Sendable {
             let findings = try Check.run(path, progress: progress).findings
             corruption = Check.Corruption(findings, in: path)
             let marker = CorruptionMarker(in: directory)
-            do { status = try DirectoryStatus(path, progress: progress) } catch { exclusion = (.corrupt, error.description) }
+            do { status = try DirectoryStatus(path, progress: progress) } catch { exclude(as: .corrupt, error) }
             if marker.exists { exclusion = (.corrupt, marker.reason ?? "it waits to be healed") }
             if let finding = findings.first(where: { !$0.file.hasPrefix(directory.history) }) {
                 exclusion = (.corrupt, finding.description)
             }
             if marker.isDiverged { exclusion = (.diverged, "its state differs from that of the majority") }
-        } catch { exclusion = (.unreadable, error.description) }
+        } catch { exclude(as: .unreadable, error) }
         if exclusion == nil, member?.isRemoved == true { exclusion = (.removed, "it was removed from the cluster") }
+    }
+
+    private mutating func exclude(as kind: Exclusion, _ error: RecoveryError) {
+        exclusion = (kind, error.description)
+        if case .newerFormat = error { hasNewerFormat = true }
     }
 
     /// The member's own record.
@@ -74,9 +81,7 @@ package struct SurvivorChoice: Sendable {
     package init(_ paths: [String], progress: ProgressReport? = nil) throws(RecoveryError) {
         var found = paths.map { path in Survivor(path, progress: progress.map { report in { report("\(path): \($0)", $1, $2) } })
         }
-        for case let reason? in found.map(\.exclusion?.reason) where reason.hasSuffix(FormatVersion.advice) {
-            throw .rejected(reason)
-        }
+        if let reason = found.first(where: \.hasNewerFormat)?.exclusion?.reason { throw .newerFormat(reason) }
         // A directory without a timeline stands for its cluster only if no other one of that cluster has a timeline.
         let known = Set(found.compactMap { $0.timeline?.cluster })
         let candidates = found.filter { one in one.timeline != nil || one.identity.map { !known.contains($0.cluster) } == true }

@@ -20,12 +20,12 @@ package final class Connection {
     ///   - original: The file that errors name, if `path` is a temporary copy.
     package init(
         _ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil, copyOf original: String? = nil
-    ) throws(SQLiteError) {
+    ) throws(StorageError) {
         self.path = original ?? path
         var flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI
         flags |= profile.opensReadOnly ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
         guard etclite_vfs_register() == SQLITE_OK else {
-            throw SQLiteError(extendedCode: SQLITE_ERROR, message: "cannot register the SQLite VFS", file: path)
+            throw StorageError(extendedCode: SQLITE_ERROR, message: "cannot register the SQLite VFS", file: path)
         }
         let uri = "file:" + Connection.escape(path) + (profile == .immutable ? "?immutable=1" : "")
         let result = sqlite3_open_v2(uri, &handle, flags, profile == .overlay ? "etclite-overlay" : "etclite")
@@ -42,7 +42,7 @@ package final class Connection {
         if profile == .durableWriter || profile == .stateWriter { etclite_wal_keep_locks(handle, 1) }
         if profile == .stateWriter || profile == .segmentWriter { _ = etclite_sqlite_reserve_page_checksum(handle) }
         isReadOnly = sqlite3_db_readonly(handle, "main") == 1
-        do throws(SQLiteError) {
+        do throws(StorageError) {
             if let earlier { try show(earlier) }
             for pragma in profile.pragmas {
                 // This pragma would write a page, and the disk may be full.
@@ -101,12 +101,12 @@ package final class Connection {
     }
 
     /// Runs one or more statements and discards their results.
-    package func execute(_ sql: String) throws(SQLiteError) {
+    package func execute(_ sql: String) throws(StorageError) {
         let result = sqlite3_exec(handle, sql, nil, nil, nil)
         guard result == SQLITE_OK else { throw makeError(result, sql: sql) }
     }
 
-    package func prepare(_ sql: String) throws(SQLiteError) -> Statement {
+    package func prepare(_ sql: String) throws(StorageError) -> Statement {
         var statement: OpaquePointer?
         let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &statement, nil)
         guard result == SQLITE_OK, let statement else { throw makeError(result, sql: sql) }
@@ -114,14 +114,14 @@ package final class Connection {
     }
 
     /// Runs a query without parameters and calls `body` for each row.
-    package func forEachRow(_ sql: String, _ body: (Statement) -> Void) throws(SQLiteError) {
+    package func forEachRow(_ sql: String, _ body: (Statement) -> Void) throws(StorageError) {
         let rows = try prepare(sql)
         defer { rows.reset() }
         while try rows.step() { body(rows) }
     }
 
     /// Runs `body` in a transaction that commits on success and rolls back on error.
-    package func transaction<Value>(_ body: () throws(SQLiteError) -> Value) throws(SQLiteError) -> Value {
+    package func transaction<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
         try runCached(&begin, "BEGIN IMMEDIATE")
         do {
             let value = try body()
@@ -134,7 +134,7 @@ package final class Connection {
     }
 
     /// Runs a statement that is prepared only once: with a single client, every microsecond around the fsync adds to the latency.
-    private func runCached(_ cached: inout OpaquePointer?, _ sql: String) throws(SQLiteError) {
+    private func runCached(_ cached: inout OpaquePointer?, _ sql: String) throws(StorageError) {
         if cached == nil {
             let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &cached, nil)
             guard result == SQLITE_OK else { throw makeError(result, sql: sql) }
@@ -156,12 +156,12 @@ package final class Connection {
     }
 
     /// The first column of the first row; nil if there is no row or the value is NULL.
-    package func integer(_ sql: String) throws(SQLiteError) -> Int64? {
+    package func integer(_ sql: String) throws(StorageError) -> Int64? {
         let statement = try prepare(sql)
         return try statement.step() && !statement.isNull(0) ? statement.integer(0) : nil
     }
 
-    package func text(_ sql: String) throws(SQLiteError) -> String? {
+    package func text(_ sql: String) throws(StorageError) -> String? {
         let statement = try prepare(sql)
         return try statement.step() && !statement.isNull(0) ? statement.text(0) : nil
     }
@@ -197,7 +197,7 @@ package final class Connection {
     /// Runs a checkpoint. A blocking reader is not an error; the result reports the progress. See
     /// sqlite.org/c3ref/wal_checkpoint_v2.html.
     @discardableResult
-    package func checkpoint(_ mode: CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(SQLiteError) -> Checkpoint {
+    package func checkpoint(_ mode: CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(StorageError) -> Checkpoint {
         var frames: Int32 = 0
         var copied: Int32 = 0
         sqlite3_busy_timeout(handle, timeoutMilliseconds)
@@ -219,11 +219,11 @@ package final class Connection {
         return Int(pages)
     }
 
-    package func pageBytes() throws(SQLiteError) -> Int { Int(try integer("PRAGMA page_size") ?? 4096) }
+    package func pageBytes() throws(StorageError) -> Int { Int(try integer("PRAGMA page_size") ?? 4096) }
 
     package var changes: Int { Int(sqlite3_changes64(handle)) }
 
-    func makeError(_ result: Int32, sql: String?) -> SQLiteError {
+    func makeError(_ result: Int32, sql: String?) -> StorageError {
         let extended = handle == nil ? result : sqlite3_extended_errcode(handle)
         if extended == SQLITE_READONLY, !isReadOnly { return readOnlyHeaderError(sql) }
         var message = handle == nil ? String(cString: sqlite3_errstr(result)) : String(cString: sqlite3_errmsg(handle))
@@ -236,13 +236,13 @@ package final class Connection {
         if code == 778, systemError == 0, let handle {
             systemError = etclite_sqlite_write_errno(handle, sql == "checkpoint" ? 1 : 0)
         }
-        return SQLiteError(extendedCode: code, message: message, file: path, sql: sql, systemError: systemError)
+        return StorageError(extendedCode: code, message: message, file: path, sql: sql, systemError: systemError)
     }
 
     /// The error for a header whose write version is too high (sqlite.org/fileformat.html, 1.3.3). SQLite would read such a file
     /// but reject every write, on every start. The effect is delayed while page 1 is in the WAL.
-    private func readOnlyHeaderError(_ sql: String?) -> SQLiteError {
-        SQLiteError(
+    private func readOnlyHeaderError(_ sql: String?) -> StorageError {
+        StorageError(
             extendedCode: SQLITE_CORRUPT, message: "the file header allows only a later SQLite version to write", file: path,
             sql: sql)
     }

@@ -9,17 +9,17 @@ extension Connection {
     /// Reads every page that is in use, and throws the first finding.
     ///
     /// - Parameter onLostPages: If set, pages that nothing refers to are reported there, and are no error.
-    package func checkIntegrity(onLostPages: ((String) -> Void)? = nil) throws(SQLiteError) {
+    package func checkIntegrity(onLostPages: ((String) -> Void)? = nil) throws(StorageError) {
         etclite_page_checksum_forget_corrupt_page()
         guard let problem = try integrityProblems(limit: 1, onLostPages: onLostPages).first else { return }
         // Of a wrong checksum, SQLite says only that it could not get the page.
         let page = etclite_page_checksum_corrupt_page()
         let message = page == 0 ? problem.replacing("\n", with: " ") : "the checksum of page \(page) is wrong"
-        throw SQLiteError(extendedCode: SQLITE_CORRUPT, message: message, file: path, sql: "PRAGMA integrity_check")
+        throw StorageError(extendedCode: SQLITE_CORRUPT, message: message, file: path, sql: "PRAGMA integrity_check")
     }
 
     /// The findings of the first part of the check that has any; none if the file is sound. A writer may be running.
-    package func integrityProblems(limit: Int, onLostPages: ((String) -> Void)? = nil) throws(SQLiteError) -> [String] {
+    package func integrityProblems(limit: Int, onLostPages: ((String) -> Void)? = nil) throws(StorageError) -> [String] {
         // Only a pointer map proves that no other page is both in use and free, which would hide in the count.
         let onLostPages = try integer("PRAGMA auto_vacuum") != 0 ? onLostPages : nil
         // The second form checks the freelist.
@@ -35,7 +35,7 @@ extension Connection {
         return try pageCountProblem(onLostPages).map { [$0] } ?? []
     }
 
-    private func runIntegrityCheck(_ argument: String) throws(SQLiteError) -> [String] {
+    private func runIntegrityCheck(_ argument: String) throws(StorageError) -> [String] {
         var problems: [String] = []
         try forEachRow("PRAGMA integrity_check(\(argument))") { problems.append($0.text(0)) }
         return problems == ["ok"] ? [] : problems
@@ -48,7 +48,7 @@ extension Connection {
     }
 
     /// Compares the size of the file with the pages of the tables (sqlite.org/dbstat.html) and of the freelist.
-    private func pageCountProblem(_ onLostPages: ((String) -> Void)?) throws(SQLiteError) -> String? {
+    private func pageCountProblem(_ onLostPages: ((String) -> Void)?) throws(StorageError) -> String? {
         // An operator's own table or view would hide the built-in one of the same name.
         guard sqlite3_compileoption_used("ENABLE_DBSTAT_VTAB") != 0,
             try integer("SELECT count(*) FROM sqlite_schema WHERE name LIKE 'dbstat' OR name LIKE 'pragma%'") == 0

@@ -59,18 +59,18 @@ extension Connection {
     }
 
     /// Completes the opening of a connection with the `overlay` profile.
-    func show(_ earlier: any EarlierFile) throws(SQLiteError) {
+    func show(_ earlier: any EarlierFile) throws(StorageError) {
         hooks.earlier = earlier
         let restorer: etclite_overlay_restorer = { context, buffer, amount, offset in
             let bytes = UnsafeMutableRawBufferPointer(start: buffer, count: Int(amount))
             return MainFileHooks.of(context)?.earlier?.restore(bytes, at: Int(offset)) == true ? 1 : 0
         }
         let result = etclite_overlay_show(handle, Int64(earlier.size), restorer, Unmanaged.passUnretained(hooks).toOpaque())
-        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read page 1", file: path) }
+        guard result == 0 else { throw StorageError(extendedCode: result, message: "cannot read page 1", file: path) }
     }
 
     /// Reads the main file, whatever the WAL holds, or the database that the `overlay` profile shows. Checksums are not verified.
-    package func readMainFile(at offset: Int, count: Int) throws(SQLiteError) -> [UInt8] {
+    package func readMainFile(at offset: Int, count: Int) throws(StorageError) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
         let result =
             if let file = etclite_vfs_stored_file(handle) {
@@ -78,23 +78,25 @@ extension Connection {
             } else {
                 etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
             }
-        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot read", file: path, systemError: errno) }
+        guard result == 0 else {
+            throw StorageError(extendedCode: result, message: "cannot read", file: path, systemError: errno)
+        }
         return bytes
     }
 
     /// Replaces pages of a sealed database in one transaction. The WAL must be empty, and no statement may be running.
     ///
     /// - Parameter contents: The pages, one after the other.
-    package func commitPages(_ numbers: [UInt32], contents: [UInt8]) throws(SQLiteError) {
+    package func commitPages(_ numbers: [UInt32], contents: [UInt8]) throws(StorageError) {
         let pageCount = UInt32(clamping: try integer("PRAGMA page_count") ?? 0)
         let result = etclite_wal_commit_pages(handle, numbers, contents, Int32(numbers.count), pageCount)
         guard result == 0 else {
-            throw SQLiteError(extendedCode: result, message: "cannot write to the WAL", file: path, systemError: errno)
+            throw StorageError(extendedCode: result, message: "cannot write to the WAL", file: path, systemError: errno)
         }
         try execute("SELECT 1 FROM sqlite_schema LIMIT 1")
         var index = etclite_wal_index()
         guard etclite_wal_read_index(handle, &index) != 0, index.frames == numbers.count else {
-            throw SQLiteError(extendedCode: 10, message: "SQLite has not accepted the pages in the WAL", file: path)
+            throw StorageError(extendedCode: 10, message: "SQLite has not accepted the pages in the WAL", file: path)
         }
     }
 }

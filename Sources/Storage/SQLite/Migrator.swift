@@ -19,31 +19,8 @@ package struct Migration: Hashable, Sendable {
 
 /// Migrates a database up to a format, and rejects one whose schema is newer than this program.
 package enum Migrator {
-    package enum MigrationError: Error, CustomStringConvertible {
-        case sqlite(SQLiteError)
-        /// The file was written by a newer version.
-        case newer(file: String, found: Int, known: Int)
-        /// The file is of another kind, or from before the first release.
-        case unknown(file: String, applicationID: Int64)
-
-        package var description: String {
-            switch self {
-            case .sqlite(let error): return error.description
-            case .unknown(let file, applicationID: 0):
-                return "\(file) has an unknown format: it has no application ID. If etclite 1.0.0-rc.1 wrote it, make a backup "
-                    + "with that version, and run this version's: etcliteutl restore BACKUP --data-dir NEW"
-            case .unknown(let file, _):
-                return "\(file) has an unknown format: its application ID or schema number is not valid for this kind of file; "
-                    + "check the path, or use the program that wrote it"
-            case .newer(let file, let found, let known):
-                return "\(file): its schema is number \(found), but this version supports only up to \(known); "
-                    + "use the version that wrote it, or a newer one"
-            }
-        }
-    }
-
     /// The number of the latest applied migration; 0 for an empty file.
-    package static func version(of connection: Connection) throws(SQLiteError) -> Int {
+    package static func version(of connection: Connection) throws(StorageError) -> Int {
         let exists =
             try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'schema_migrations'") ?? 0
         guard exists > 0 else { return 0 }
@@ -52,38 +29,44 @@ package enum Migrator {
 
     /// Returns the file's schema version, or throws if the file is not one that `catalogue` creates.
     @discardableResult
-    package static func requireKnown(_ connection: Connection, _ catalogue: [Migration]) throws(MigrationError) -> Int {
-        let found: Int
-        let applicationID: Int64
-        do {
-            found = try version(of: connection)
-            applicationID = try connection.integer("PRAGMA application_id") ?? 0
-        } catch { throw .sqlite(error) }
+    package static func requireKnown(_ connection: Connection, _ catalogue: [Migration]) throws(StorageError) -> Int {
+        let found = try version(of: connection)
+        let applicationID = try connection.integer("PRAGMA application_id") ?? 0
         guard found != 0 else { return 0 }
         guard let first = catalogue.first, applicationID == first.applicationID, found >= first.number else {
-            throw .unknown(file: connection.path, applicationID: applicationID)
+            throw unknownFormat(of: connection.path, applicationID: applicationID)
         }
         let known = catalogue.last?.number ?? 0
-        guard found <= known else { throw .newer(file: connection.path, found: found, known: known) }
+        guard found <= known else { throw .newerFormat("\(connection.path) has a newer format, with schema number \(found)") }
         return found
     }
 
+    /// The error for a file of another kind, or from before the first release.
+    package static func unknownFormat(of file: String, applicationID: Int64) -> StorageError {
+        guard applicationID != 0 else {
+            return .rejected(
+                "\(file) has an unknown format: it has no application ID. If etclite 1.0.0-rc.1 wrote it, make a backup "
+                    + "with that version, and run this version's: etcliteutl restore BACKUP --data-dir NEW")
+        }
+        return .rejected(
+            "\(file) has an unknown format: its application ID or schema number is not valid for this kind of file; "
+                + "check the path, or use the program that wrote it")
+    }
+
     /// Applies the pending migrations up to `format`, each in a transaction that also records it. Returns their numbers.
-    package static func migrate(_ connection: Connection, _ catalogue: [Migration], upTo format: Int) throws(MigrationError)
+    package static func migrate(_ connection: Connection, _ catalogue: [Migration], upTo format: Int) throws(StorageError)
         -> [Int]
     {
         let found = try requireKnown(connection, catalogue)
         let pending = catalogue.filter { $0.number > found && $0.format <= format }
-        do {
-            for migration in pending {
-                try connection.transaction { () throws(SQLiteError) in try apply(migration, to: connection) }
-            }
-        } catch { throw .sqlite(error) }
+        for migration in pending {
+            try connection.transaction { () throws(StorageError) in try apply(migration, to: connection) }
+        }
         return pending.map(\.number)
     }
 
     /// Runs and records a migration in the caller's transaction.
-    package static func apply(_ migration: Migration, to connection: Connection) throws(SQLiteError) {
+    package static func apply(_ migration: Migration, to connection: Connection) throws(StorageError) {
         try connection.execute(
             """
             CREATE TABLE IF NOT EXISTS schema_migrations(

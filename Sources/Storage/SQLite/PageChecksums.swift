@@ -9,7 +9,7 @@ extension Connection {
     package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
 
     /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. The WAL must be empty.
-    package func seal() throws(SQLiteError) {
+    package func seal() throws(StorageError) {
         let version = try integer("PRAGMA user_version") ?? 0
         etclite_page_checksum_seal(handle)
         // Rewrites page 1, which carries the seal.
@@ -17,12 +17,12 @@ extension Connection {
     }
 
     /// Copies the database as this connection sees it into a new file, without its free pages.
-    package func copy(to path: String) throws(SQLiteError) {
+    package func copy(to path: String) throws(StorageError) {
         let statement = try prepare("VACUUM INTO ?")
         try statement.bind(1, text: path)
         try statement.run()
         guard etclite_page_checksum_stamp(path) == 0 else {
-            throw SQLiteError(
+            throw StorageError(
                 extendedCode: 10, message: "cannot write the page checksums", file: path, systemError: errno)
         }
     }

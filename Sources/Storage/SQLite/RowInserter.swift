@@ -22,7 +22,7 @@ package final class RowInserter {
     ///   - conflict: The upsert clause that follows the values. Without one, a failing row leaves the earlier rows in the table,
     ///     so that SQLite needs no statement journal. The caller must roll back after an error.
     package init(_ connection: Connection, into table: String, columns: Int, onConflict conflict: String? = nil)
-        throws(SQLiteError)
+        throws(StorageError)
     {
         let insert = conflict == nil ? "INSERT OR FAIL INTO" : "INSERT INTO"
         let row = "(" + Array(repeating: "?", count: columns).joined(separator: ", ") + ")"
@@ -45,7 +45,7 @@ package final class RowInserter {
     package var isDone: Bool { expected <= 0 }
 
     /// Inserts the bound row. The insert may be deferred, at most until the last expected row.
-    package func insert() throws(SQLiteError) {
+    package func insert() throws(StorageError) {
         expected -= 1
         guard bound >= 0 else { return try singleRow.run() }
         bound += 1

@@ -24,20 +24,20 @@ package final class Statement {
 
     // MARK: Binding. Values stay bound until they are bound again.
 
-    package func bind(_ position: Int32, _ value: Int64) throws(SQLiteError) {
+    package func bind(_ position: Int32, _ value: Int64) throws(StorageError) {
         try check(sqlite3_bind_int64(handle, position, value))
     }
 
-    package func bind(_ position: Int32, _ value: Int64?) throws(SQLiteError) {
+    package func bind(_ position: Int32, _ value: Int64?) throws(StorageError) {
         if let value { try bind(position, value) } else { try bindNull(position) }
     }
 
-    package func bindNull(_ position: Int32) throws(SQLiteError) { try check(sqlite3_bind_null(handle, position)) }
+    package func bindNull(_ position: Int32) throws(StorageError) { try check(sqlite3_bind_null(handle, position)) }
 
     /// Binds bytes as TEXT, so that the `sqlite3` shell displays them. SQLite stores invalid UTF-8 unchanged.
-    package func bind(_ position: Int32, text bytes: [UInt8]) throws(SQLiteError) { try bind(position, text: bytes[...]) }
+    package func bind(_ position: Int32, text bytes: [UInt8]) throws(StorageError) { try bind(position, text: bytes[...]) }
 
-    package func bind(_ position: Int32, text bytes: ArraySlice<UInt8>) throws(SQLiteError) {
+    package func bind(_ position: Int32, text bytes: ArraySlice<UInt8>) throws(StorageError) {
         // An empty array may have a nil address, which SQLite would bind as NULL.
         guard !bytes.isEmpty else { return try check(etclite_sqlite_bind_empty_text(handle, position)) }
         let result = bytes.withUnsafeBytes {
@@ -48,9 +48,9 @@ package final class Statement {
         keep(bytes, at: position)
     }
 
-    package func bind(_ position: Int32, text: String) throws(SQLiteError) { try bind(position, text: Array(text.utf8)) }
+    package func bind(_ position: Int32, text: String) throws(StorageError) { try bind(position, text: Array(text.utf8)) }
 
-    package func bind(_ position: Int32, blob bytes: [UInt8]) throws(SQLiteError) {
+    package func bind(_ position: Int32, blob bytes: [UInt8]) throws(StorageError) {
         guard !bytes.isEmpty else { return try check(sqlite3_bind_zeroblob(handle, position, 0)) }
         try check(bytes.withUnsafeBytes { sqlite3_bind_blob64(handle, position, $0.baseAddress, UInt64($0.count), nil) })
         keep(bytes[...], at: position)
@@ -72,7 +72,7 @@ package final class Statement {
     // MARK: Running
 
     /// Returns true if a row is available. Otherwise the statement is done and has been reset.
-    package func step() throws(SQLiteError) -> Bool {
+    package func step() throws(StorageError) -> Bool {
         switch sqlite3_step(handle) {
         case SQLITE_ROW: return true
         case SQLITE_DONE:
@@ -86,7 +86,7 @@ package final class Statement {
     }
 
     /// Runs a statement that returns no row.
-    package func run() throws(SQLiteError) { while try step() {} }
+    package func run() throws(StorageError) { while try step() {} }
 
     /// Ends a query before its last row. An unfinished query would keep its read transaction open.
     package func reset() { sqlite3_reset(handle) }
@@ -114,7 +114,7 @@ package final class Statement {
 
     package func text(_ column: Int32) -> String { String(decoding: bytes(column), as: UTF8.self) }
 
-    private func check(_ result: Int32) throws(SQLiteError) {
+    private func check(_ result: Int32) throws(StorageError) {
         guard result == SQLITE_OK else { throw connection.makeError(result, sql: sql) }
     }
 }

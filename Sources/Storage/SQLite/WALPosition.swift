@@ -25,8 +25,8 @@ extension Connection {
     }
 
     /// Makes all commits durable, as the first step of a checkpoint does.
-    package func syncWAL() throws(SQLiteError) {
+    package func syncWAL() throws(StorageError) {
         let result = etclite_wal_sync(handle)
-        guard result == 0 else { throw SQLiteError(extendedCode: result, message: "cannot sync the WAL", file: path) }
+        guard result == 0 else { throw StorageError(extendedCode: result, message: "cannot sync the WAL", file: path) }
     }
 }

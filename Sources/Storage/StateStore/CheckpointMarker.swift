@@ -94,7 +94,7 @@ package struct CheckpointMarker {
     func createIfMissing(_ connection: Connection) throws(StorageError) {
         guard isKept, !exists, let end = connection.walEnd?.position, end.frames == 0 else { return }
         // Otherwise a power loss could undo the truncation of a WAL that was checkpointed.
-        try mapErrors { () throws(SQLiteError) in try connection.syncWAL() }
+        try connection.syncWAL()
         try write(Record(end: end, applied: 0), isDurable: true)
     }
 
@@ -105,13 +105,13 @@ package struct CheckpointMarker {
         _ connection: Connection, _ mode: Connection.CheckpointMode, applied: Index?, timeoutMilliseconds: Int32 = 0
     ) throws(StorageError) -> Connection.Checkpoint {
         func run(_ mode: Connection.CheckpointMode) throws(StorageError) -> Connection.Checkpoint {
-            try mapErrors { () throws(SQLiteError) in try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds) }
+            try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)
         }
         guard isKept else { return try run(mode) }
         let wal = connection.walEnd
         let isEmpty = wal?.position.frames == 0
         if isEmpty, walBytes == 0, read()?.isComplete != false { return try run(mode) }
-        if isEmpty || wal?.isCheckpointed != true { try mapErrors { () throws(SQLiteError) in try connection.syncWAL() } }
+        if isEmpty || wal?.isCheckpointed != true { try connection.syncWAL() }
         if wal?.isCheckpointed != true { try write(Record(end: wal?.position, applied: nil), isDurable: true) }
         // A power loss must not leave an empty WAL beside the record of a checkpoint in progress, so truncation is a second step.
         let result = try run(mode == .truncate ? .full : mode)
@@ -164,7 +164,7 @@ package struct CheckpointMarker {
             }
         }
         if code == 0 { return true }
-        if SQLiteError.isOutOfSpace(systemError: code) || [EMFILE, ENFILE, ENOENT].contains(code) { return false }
+        if SQLiteResult.isOutOfSpace(systemError: code) || [EMFILE, ENFILE, ENOENT].contains(code) { return false }
         throw FileOperations.makeError("cannot write \(path)", code)
     }
 }

@@ -23,12 +23,10 @@ package final class ErasurePass {
         guard !Leftovers.hasPages(connection.path) else {
             throw .rejected("\(connection.path) has unused pages that cannot be erased; \(Leftovers.remedy)")
         }
-        let (pageBytes, pageCount, vacuumMode) = try mapErrors { () throws(SQLiteError) in
-            (
-                try connection.pageBytes(), try connection.integer("PRAGMA page_count"),
-                try connection.integer("PRAGMA auto_vacuum")
-            )
-        }
+        let (pageBytes, pageCount, vacuumMode) = (
+            try connection.pageBytes(), try connection.integer("PRAGMA page_count"),
+            try connection.integer("PRAGMA auto_vacuum")
+        )
         (self.store, remaining) = (store, 1..<Int(pageCount ?? 0) + 1)
         let isObserved = connection.observeChanges { [weak self] bytes in
             if bytes.count == pageBytes { self?.pending.insert(bytes.lowerBound / pageBytes + 1) }
@@ -65,7 +63,7 @@ package final class ErasurePass {
             contents += page
         }
         if numbers.isEmpty { return true }
-        try mapErrors { () throws(SQLiteError) in try store.connection.commitPages(numbers, contents: contents) }
+        try store.connection.commitPages(numbers, contents: contents)
         Failpoint.hit("tree.erase.after-commit")
         return try emptyWAL()
     }

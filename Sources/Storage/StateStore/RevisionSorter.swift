@@ -9,32 +9,30 @@ package final class RevisionSorter {
 
     /// Creates the file, which the caller removes.
     package init(_ path: String) throws(StorageError) {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .scratch) }
+        let connection = try Connection(path, as: .scratch)
         // Without the index, SQLite would sort the values in memory.
         let schema = "CREATE TABLE keys(key, value, created, modified, version, lease); CREATE INDEX sorted ON keys(modified)"
-        try mapErrors { () throws(SQLiteError) in try connection.execute(schema + "; BEGIN") }
-        insert = try mapErrors { () throws(SQLiteError) in try connection.prepare("INSERT INTO keys VALUES (?, ?, ?, ?, ?, ?)") }
+        try connection.execute(schema + "; BEGIN")
+        insert = try connection.prepare("INSERT INTO keys VALUES (?, ?, ?, ?, ?, ?)")
         self.connection = connection
     }
 
     package func add(_ state: KeyValue) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in
-            try insert.bind(1, blob: state.key)
-            try insert.bind(2, blob: state.value)
-            try insert.bind(3, state.created)
-            try insert.bind(4, state.modified)
-            try insert.bind(5, state.version)
-            try insert.bind(6, state.lease)
-            try insert.run()
-        }
+        try insert.bind(1, blob: state.key)
+        try insert.bind(2, blob: state.value)
+        try insert.bind(3, state.created)
+        try insert.bind(4, state.modified)
+        try insert.bind(5, state.version)
+        try insert.bind(6, state.lease)
+        try insert.run()
     }
 
     /// Passes all keys on, and closes the file.
     package func finish(into target: StateImport) throws(StorageError) {
         defer { connection.close() }
-        try mapErrors { () throws(SQLiteError) in try connection.execute("COMMIT") }
-        let row = try mapErrors { () throws(SQLiteError) in try connection.prepare("SELECT * FROM keys ORDER BY modified") }
-        while try mapErrors({ () throws(SQLiteError) in try row.step() }) {
+        try connection.execute("COMMIT")
+        let row = try connection.prepare("SELECT * FROM keys ORDER BY modified")
+        while try row.step() {
             try target.add(
                 KeyValue(
                     key: row.bytes(0), value: row.bytes(1), created: row.integer(2), modified: row.integer(3),

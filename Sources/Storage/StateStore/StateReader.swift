@@ -29,11 +29,11 @@ package final class StateReader {
 
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
-        let schema = try mapErrors { () throws(SQLiteError) in try Migrator.version(of: connection) }
+        let schema = try Migrator.version(of: connection)
         let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
         (self.schema, self.nodeColumns) = (schema, nodeColumns)
         func prepare(_ sql: String) throws(StorageError) -> Statement {
-            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+            try connection.prepare(sql)
         }
         selectNode = try prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
         selectPathsAfter = try prepare(
@@ -51,17 +51,17 @@ package final class StateReader {
                    previous_modified, previous_expiration, time, refresh
             FROM events WHERE "index" >= ? ORDER BY "index"
             """)
-        mvcc = try mapErrors { () throws(SQLiteError) in try MVCCReader(connection) }
+        mvcc = try MVCCReader(connection)
         begin = try prepare("BEGIN")
         end = try prepare("COMMIT")
     }
 
     package convenience init(path: String, as profile: ConnectionProfile) throws(StorageError) {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: profile) }
-        do { try Migrator.requireKnown(connection, Schema.state) } catch { throw StorageError(error) }
+        let connection = try Connection(path, as: profile)
+        try Migrator.requireKnown(connection, Schema.state)
         // The checksum has verified each page that a pool reads. Checking its cells too would add a seventh to the cost of a list.
         if profile == .pooledReader, connection.hasPageChecksums {
-            try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA cell_size_check=OFF") }
+            try connection.execute("PRAGMA cell_size_check=OFF")
         }
         try self.init(connection)
     }
@@ -75,7 +75,7 @@ package final class StateReader {
     /// once.
     package func beginRead() throws(StorageError) {
         guard !isInTransaction else { return }
-        try mapErrors { () throws(SQLiteError) in try begin.run() }
+        try begin.run()
         isInTransaction = true
     }
 
@@ -84,7 +84,7 @@ package final class StateReader {
         guard isInTransaction else { return }
         // After a corrupt page, the commit fails but ends the transaction.
         defer { isInTransaction = connection.isInTransaction }
-        try mapErrors { () throws(SQLiteError) in try end.run() }
+        try end.run()
     }
 
     /// Runs `body` in one read transaction.
@@ -103,29 +103,25 @@ package final class StateReader {
 
     package func node(at path: TreePath) throws(StorageError) -> TreeNode? {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return nil }
-        return try mapErrors { () throws(SQLiteError) in
-            try selectNode.bind(1, text: path.bytes[..<slash])
-            try selectNode.bind(2, text: path.bytes[(slash + 1)...])
-            guard try selectNode.step() else { return nil }
-            defer { selectNode.reset() }
-            return try node(selectNode, 0)
-        }
+        try selectNode.bind(1, text: path.bytes[..<slash])
+        try selectNode.bind(2, text: path.bytes[(slash + 1)...])
+        guard try selectNode.step() else { return nil }
+        defer { selectNode.reset() }
+        return try node(selectNode, 0)
     }
 
     /// Up to `count` paths after `path`, ordered by parent and name. An empty path starts at the beginning.
     func paths(after path: [UInt8], count: Int) throws(StorageError) -> [[UInt8]] {
         let slash = path.lastIndex(of: UInt8(ascii: "/")) ?? path.startIndex
-        return try mapErrors { () throws(SQLiteError) in
-            try selectPathsAfter.bind(1, text: path[..<slash])
-            try selectPathsAfter.bind(2, text: path[slash...].dropFirst())
-            try selectPathsAfter.bind(3, Int64(count))
-            defer { selectPathsAfter.reset() }
-            var paths: [[UInt8]] = []
-            while try selectPathsAfter.step() {
-                paths.append(selectPathsAfter.bytes(0) + [UInt8(ascii: "/")] + selectPathsAfter.bytes(1))
-            }
-            return paths
+        try selectPathsAfter.bind(1, text: path[..<slash])
+        try selectPathsAfter.bind(2, text: path[slash...].dropFirst())
+        try selectPathsAfter.bind(3, Int64(count))
+        defer { selectPathsAfter.reset() }
+        var paths: [[UInt8]] = []
+        while try selectPathsAfter.step() {
+            paths.append(selectPathsAfter.bytes(0) + [UInt8(ascii: "/")] + selectPathsAfter.bytes(1))
         }
+        return paths
     }
 
     /// The children ordered by name; nil if they exceed the budget.
@@ -145,31 +141,27 @@ package final class StateReader {
 
     /// Visits the children in name order until `body` returns false.
     func visitChildren(of path: TreePath, _ body: (TreePath, TreeNode) -> Bool) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in
-            try selectChildren.bind(1, text: path.bytes)
-            defer { selectChildren.reset() }
-            while try selectChildren.step() {
-                guard body(path.child(selectChildren.bytes(5)), try node(selectChildren, 0)) else { return }
-            }
+        try selectChildren.bind(1, text: path.bytes)
+        defer { selectChildren.reset() }
+        while try selectChildren.step() {
+            guard body(path.child(selectChildren.bytes(5)), try node(selectChildren, 0)) else { return }
         }
     }
 
     /// Visits the stored node and its descendants.
     func visitSubtree(_ path: TreePath, _ body: (TreePath, TreeNode) -> Void) throws(StorageError) {
         if let node = try node(at: path) { body(path, node) }
-        try mapErrors { () throws(SQLiteError) in
-            let rows = try connection.prepare(
-                """
-                SELECT \(nodeColumns), parent, name FROM nodes WHERE parent = ?1
-                UNION ALL SELECT \(nodeColumns), parent, name FROM nodes WHERE parent >= ?2 AND parent < ?3
-                """)
-            defer { rows.reset() }
-            let (first, end) = StateReader.parentsBelow(path)
-            try rows.bind(1, text: path.bytes)
-            try rows.bind(2, text: first)
-            try rows.bind(3, text: end)
-            while try rows.step() { body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows, 0)) }
-        }
+        let rows = try connection.prepare(
+            """
+            SELECT \(nodeColumns), parent, name FROM nodes WHERE parent = ?1
+            UNION ALL SELECT \(nodeColumns), parent, name FROM nodes WHERE parent >= ?2 AND parent < ?3
+            """)
+        defer { rows.reset() }
+        let (first, end) = StateReader.parentsBelow(path)
+        try rows.bind(1, text: path.bytes)
+        try rows.bind(2, text: first)
+        try rows.bind(3, text: end)
+        while try rows.step() { body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows, 0)) }
     }
 
     /// The half-open range of strings that start with the path and a slash; '0' follows '/' in ASCII.
@@ -179,9 +171,9 @@ package final class StateReader {
 
     /// Whether any direct child satisfies `exists`. Stops at the first match.
     func hasChild(of path: TreePath, _ exists: (TreePath) throws(StorageError) -> Bool) throws(StorageError) -> Bool {
-        try mapErrors { () throws(SQLiteError) in try selectChildNames.bind(1, text: path.bytes) }
+        try selectChildNames.bind(1, text: path.bytes)
         defer { selectChildNames.reset() }
-        while try mapErrors({ () throws(SQLiteError) in try selectChildNames.step() }) {
+        while try selectChildNames.step() {
             if try exists(path.child(selectChildNames.bytes(0))) { return true }
         }
         return false
@@ -189,86 +181,72 @@ package final class StateReader {
 
     /// The nodes that expire in the closed interval, in no particular order.
     func due(from start: Int64, to end: Int64) throws(StorageError) -> [(path: TreePath, expiration: Int64)] {
-        try mapErrors { () throws(SQLiteError) in
-            try selectDue.bind(1, start)
-            try selectDue.bind(2, end)
-            var due: [(path: TreePath, expiration: Int64)] = []
-            while try selectDue.step() {
-                due.append((TreePath(clean: selectDue.bytes(1)).child(selectDue.bytes(2)), selectDue.integer(0)))
-            }
-            return due
+        try selectDue.bind(1, start)
+        try selectDue.bind(2, end)
+        var due: [(path: TreePath, expiration: Int64)] = []
+        while try selectDue.step() {
+            due.append((TreePath(clean: selectDue.bytes(1)).child(selectDue.bytes(2)), selectDue.integer(0)))
         }
+        return due
     }
 
     package func earliestExpiration(from start: Int64 = .min) throws(StorageError) -> Int64? {
-        try mapErrors { () throws(SQLiteError) in
-            try selectNextDue.bind(1, start)
-            defer { selectNextDue.reset() }
-            return try selectNextDue.step() ? selectNextDue.optionalInteger(0) : nil
-        }
+        try selectNextDue.bind(1, start)
+        defer { selectNextDue.reset() }
+        return try selectNextDue.step() ? selectNextDue.optionalInteger(0) : nil
     }
 
     /// The `number`th expiration at or after `start`, counting from 1; nil if there are fewer.
     func expiration(number: Int, from start: Int64) throws(StorageError) -> Int64? {
-        try mapErrors { () throws(SQLiteError) in
-            try selectNthDue.bind(1, start)
-            try selectNthDue.bind(2, Int64(number - 1))
-            defer { selectNthDue.reset() }
-            return try selectNthDue.step() ? selectNthDue.integer(0) : nil
-        }
+        try selectNthDue.bind(1, start)
+        try selectNthDue.bind(2, Int64(number - 1))
+        defer { selectNthDue.reset() }
+        return try selectNthDue.step() ? selectNthDue.integer(0) : nil
     }
 
     /// Visits stored events from `index` on, in order, until `body` returns false.
     package func events(from index: UInt64, _ body: (Event) -> Bool) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in
-            try selectEventsFrom.bind(1, Int64(clamping: index))
-            defer { selectEventsFrom.reset() }
-            while try selectEventsFrom.step() {
-                // `event` would decode missing values as empty.
-                if selectEventsFrom.isNull(4) || !selectEventsFrom.isNull(7) && selectEventsFrom.isNull(8) {
-                    throw ValueLog.missingValueError(connection.path)
-                }
-                guard let event = StateReader.event(selectEventsFrom) else {
-                    throw SQLiteError(
-                        extendedCode: 11, message: "unknown action in event \(selectEventsFrom.integer(0))",
-                        file: connection.path,
-                        sql: "table events")
-                }
-                if !body(event) { return }
+        try selectEventsFrom.bind(1, Int64(clamping: index))
+        defer { selectEventsFrom.reset() }
+        while try selectEventsFrom.step() {
+            // `event` would decode missing values as empty.
+            if selectEventsFrom.isNull(4) || !selectEventsFrom.isNull(7) && selectEventsFrom.isNull(8) {
+                throw ValueLog.missingValueError(connection.path)
             }
+            guard let event = StateReader.event(selectEventsFrom) else {
+                throw StorageError(
+                    extendedCode: 11, message: "unknown action in event \(selectEventsFrom.integer(0))",
+                    file: connection.path,
+                    sql: "table events")
+            }
+            if !body(event) { return }
         }
     }
 
     /// Visits each event's `historyBytes`, newest first, until `body` returns false.
     func eventSizes(_ body: (Int) -> Bool) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in
-            let rows = try connection.prepare(
-                """
-                SELECT length(CAST(path AS BLOB)) + ifnull(length(CAST(\(ValueLog.expression("value")) AS BLOB)), 0)
-                    + ifnull(length(CAST(\(ValueLog.expression("previous_value")) AS BLOB)), 0)
-                FROM events ORDER BY "index" DESC
-                """)
-            defer { rows.reset() }
-            while try rows.step() { if !body(Int(clamping: rows.integer(0)) + Event.historyOverheadBytes) { return } }
-        }
+        let rows = try connection.prepare(
+            """
+            SELECT length(CAST(path AS BLOB)) + ifnull(length(CAST(\(ValueLog.expression("value")) AS BLOB)), 0)
+                + ifnull(length(CAST(\(ValueLog.expression("previous_value")) AS BLOB)), 0)
+            FROM events ORDER BY "index" DESC
+            """)
+        defer { rows.reset() }
+        while try rows.step() { if !body(Int(clamping: rows.integer(0)) + Event.historyOverheadBytes) { return } }
     }
 
     /// The index of the oldest stored event; nil if there is none.
     package func oldestEvent() throws(StorageError) -> UInt64? {
-        try mapErrors { () throws(SQLiteError) in
-            try connection.integer("SELECT min(\"index\") FROM events").map { UInt64(clamping: $0) }
-        }
+        try connection.integer("SELECT min(\"index\") FROM events").map { UInt64(clamping: $0) }
     }
 
     /// Visits every node, ordered by parent and name, until `body` returns false.
     package func visitAllNodes(_ body: (TreePath, TreeNode) throws(StorageError) -> Bool) throws(StorageError) {
-        let rows = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT \(nodeColumns), parent, name FROM nodes ORDER BY parent, name")
-        }
+        let rows = try connection.prepare("SELECT \(nodeColumns), parent, name FROM nodes ORDER BY parent, name")
         defer { rows.reset() }
-        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
+        while try rows.step() {
             let path = TreePath(clean: rows.bytes(5)).child(rows.bytes(6))
-            let node = try mapErrors { () throws(SQLiteError) -> TreeNode in try self.node(rows, 0) }
+            let node = try self.node(rows, 0)
             guard try body(path, node) else { return }
         }
     }
@@ -301,27 +279,25 @@ package final class StateReader {
     package func runningState() throws(StorageError) -> StateMetadata { try withStateRow { state, _ in state } }
 
     func leases() throws(StorageError) -> StoredLeases {
-        try mapErrors { () throws(SQLiteError) in try StoredLeases(connection) }
+        try StoredLeases(connection)
     }
 
     /// The granted seconds by lease ID.
     package func leaseTTLs() throws(StorageError) -> [Int64: Int64] {
-        try mapErrors { () throws(SQLiteError) in try mvcc.leases() }
+        try mvcc.leases()
     }
 
     private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value) throws(StorageError)
         -> Value
     {
-        let row = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare(
-                """
-                SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
-                    ends.*, revision, compacted, change, skipped_from, skipped_until, ttl_clock_offset,
-                    forget_entry, forget_up_to, clock_steps, (SELECT max(number) FROM schema_migrations)
-                FROM state, (\(StateReader.eventRangeSQL)) AS ends
-                """)
-        }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }), row.integer(0) >= 0, row.integer(1) >= 0,
+        let row = try connection.prepare(
+            """
+            SELECT applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, checksum,
+                ends.*, revision, compacted, change, skipped_from, skipped_until, ttl_clock_offset,
+                forget_entry, forget_up_to, clock_steps, (SELECT max(number) FROM schema_migrations)
+            FROM state, (\(StateReader.eventRangeSQL)) AS ends
+            """)
+        guard try row.step(), row.integer(0) >= 0, row.integer(1) >= 0,
             row.integer(3) >= 0, let hash = StateHash(hex: row.text(4)), row.integer(12) >= 0, row.integer(12) <= row.integer(13),
             row.integer(13) <= max(0, row.integer(9)), row.integer(16) <= row.integer(15), row.integer(15) <= row.integer(0)
         else {
@@ -358,18 +334,15 @@ package final class StateReader {
 
     /// `Timeline.number`.
     package func timeline() throws(StorageError) -> UInt32 {
-        UInt32(
-            clamping: try mapErrors { () throws(SQLiteError) in try connection.integer("SELECT timeline FROM state") } ?? 0)
+        UInt32(clamping: try connection.integer("SELECT timeline FROM state") ?? 0)
     }
 
     /// Ordered by id.
     package func members() throws(StorageError) -> [Member] {
-        let rows = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare("SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
-        }
+        let rows = try connection.prepare("SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
         defer { rows.reset() }
         var members: [Member] = []
-        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) {
+        while try rows.step() {
             guard let id = MemberID(hex: rows.text(0)) else {
                 throw .corrupted(
                     file: connection.path, location: "table members", reason: "id \(rows.text(0)) is not hexadecimal")
@@ -386,11 +359,9 @@ package final class StateReader {
 
     /// The v2 and v3 auth state.
     package func access() throws(StorageError) -> V2AuthStore {
-        try mapErrors { () throws(SQLiteError) in
-            var access = try V2AuthTables.read(from: connection)
-            access.v3 = try V3AuthTables.read(from: connection)
-            return access
-        }
+        var access = try V2AuthTables.read(from: connection)
+        access.v3 = try V3AuthTables.read(from: connection)
+        return access
     }
 
     /// The voters and learners at the applied position.
@@ -398,15 +369,13 @@ package final class StateReader {
 
     /// The first row of a query as integers; empty if there is no row.
     package func integers(_ sql: String, columns: Int32) throws(StorageError) -> [Int64] {
-        try mapErrors { () throws(SQLiteError) in
-            let row = try connection.prepare(sql)
-            defer { row.reset() }
-            return try row.step() ? (0..<columns).map { row.integer($0) } : []
-        }
+        let row = try connection.prepare(sql)
+        defer { row.reset() }
+        return try row.step() ? (0..<columns).map { row.integer($0) } : []
     }
 
     /// Decodes `nodeColumns`, starting at column `first`.
-    func node(_ row: Statement, _ first: Int32) throws(SQLiteError) -> TreeNode {
+    func node(_ row: Statement, _ first: Int32) throws(StorageError) -> TreeNode {
         if row.isNull(first + 1) {
             throw ValueLog.missingValueError(connection.path)
         }
@@ -452,30 +421,27 @@ extension StateReader {
     package func keySizes(of keys: KeySelection, after cursor: [UInt8]?, count: Int = 4096) throws(StorageError)
         -> (sizes: [KeySize], next: [UInt8]?)
     {
-        try mapErrors { () throws(SQLiteError) in
-            var (sizes, scanned, keyBytes) = ([KeySize](), 0, 0)
-            for range in keys.space == .v3 ? keys.rangesToScan : keys.extent {
-                // A client chooses the cursor, so it must not start a scan outside the range.
-                let start = cursor.flatMap { $0.compareBytes(to: range.start) < 0 ? nil : $0 }
-                guard start.map(range.contains) ?? true else { continue }
-                let rows = try keys.space == .v3 ? selectV3Sizes(range, after: start) : selectV2Sizes(range, after: start)
-                defer { rows.reset() }
-                while try rows.step() {
-                    let key = rows.bytes(0)
-                    if rows.isNull(1) { throw ValueLog.missingValueError(connection.path) }
-                    if keys.contains(key) {
-                        sizes.append(
-                            KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0))
-                    }
-                    (scanned, keyBytes) = (scanned + 1, keyBytes + key.count)
-                    if scanned >= count || keyBytes >= 4 << 20 { return (sizes, key) }
+        var (sizes, scanned, keyBytes) = ([KeySize](), 0, 0)
+        for range in keys.space == .v3 ? keys.rangesToScan : keys.extent {
+            // A client chooses the cursor, so it must not start a scan outside the range.
+            let start = cursor.flatMap { $0.compareBytes(to: range.start) < 0 ? nil : $0 }
+            guard start.map(range.contains) ?? true else { continue }
+            let rows = try keys.space == .v3 ? selectV3Sizes(range, after: start) : selectV2Sizes(range, after: start)
+            defer { rows.reset() }
+            while try rows.step() {
+                let key = rows.bytes(0)
+                if rows.isNull(1) { throw ValueLog.missingValueError(connection.path) }
+                if keys.contains(key) {
+                    sizes.append(KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0))
                 }
+                (scanned, keyBytes) = (scanned + 1, keyBytes + key.count)
+                if scanned >= count || keyBytes >= 4 << 20 { return (sizes, key) }
             }
-            return (sizes, nil)
         }
+        return (sizes, nil)
     }
 
-    private func selectV3Sizes(_ range: KeyRange, after cursor: [UInt8]?) throws(SQLiteError) -> Statement {
+    private func selectV3Sizes(_ range: KeyRange, after cursor: [UInt8]?) throws(StorageError) -> Statement {
         let rows = try connection.prepare(
             """
             SELECT key, CASE WHEN sum IS NULL THEN length(value)
@@ -494,7 +460,7 @@ extension StateReader {
     /// Selects the nodes whose parent is the directory of `range.start`, and then the deeper ones, whose parents sort after it.
     ///
     /// - Parameter range: A single path, or all paths with a prefix.
-    private func selectV2Sizes(_ range: KeyRange, after cursor: [UInt8]?) throws(SQLiteError) -> Statement {
+    private func selectV2Sizes(_ range: KeyRange, after cursor: [UInt8]?) throws(StorageError) -> Statement {
         func length(_ text: String) -> String {
             SQLiteLibrary.hasOctetLength ? "octet_length(\(text))" : "length(CAST(\(text) AS BLOB))"
         }

@@ -21,7 +21,8 @@ package final class StateWriter {
     package internal(set) var bytes = 0
     package internal(set) var bytesFree = 0
     /// The most free space that is kept for reuse, however large the file is.
-    private let maxSpareBytes = FileSystem.simulated == nil ? Failpoint.limit("ETCLITE_TREE_SPARE_BYTES", otherwise: 1 << 30) : 16 * 4096
+    private let maxSpareBytes =
+        FileSystem.simulated == nil ? Failpoint.limit("ETCLITE_TREE_SPARE_BYTES", otherwise: 1 << 30) : 16 * 4096
     /// Receives each buffer before it is written. The state machine must be recording.
     package var history: HistoryWriter? { didSet { updateHistory() } }
     let stored: StateReader
@@ -73,30 +74,20 @@ package final class StateWriter {
             willVerify(doubt)
             try StateWriter.verify(path)
         }
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
-        do {
-            try Migrator.requireKnown(connection, Schema.state)
-            try StateWriter.seal(connection)
-            _ = try Migrator.migrate(connection, Schema.state, upTo: FormatVersion.initial)
-            // Check before reading any table: a malicious view substituted for it would run.
-            try Schema.require(connection, Schema.state)
-            // Not only for a new file: a crash may have occurred between the migration and this insert.
-            try connection.execute(
-                """
-                INSERT INTO state(only, applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, history_events)
-                SELECT 1, 0, 0, 0, 0, '\(StateHash().hex)', '', 0
-                WHERE NOT EXISTS (SELECT 1 FROM state) AND NOT EXISTS (SELECT 1 FROM nodes)
-                    AND NOT EXISTS (SELECT 1 FROM events)
-                """)
-        } catch let error as StorageError {
-            throw error
-        } catch let error as Migrator.MigrationError {
-            throw StorageError(error)
-        } catch let error as SQLiteError {
-            throw StorageError(error)
-        } catch {
-            throw .failed("\(error)")
-        }
+        let connection = try Connection(path, as: .stateWriter)
+        try Migrator.requireKnown(connection, Schema.state)
+        try StateWriter.seal(connection)
+        _ = try Migrator.migrate(connection, Schema.state, upTo: FormatVersion.initial)
+        // Check before reading any table: a malicious view substituted for it would run.
+        try Schema.require(connection, Schema.state)
+        // Not only for a new file: a crash may have occurred between the migration and this insert.
+        try connection.execute(
+            """
+            INSERT INTO state(only, applied_index, applied_term, applied_time, keys_index, state_hash, cluster_version, history_events)
+            SELECT 1, 0, 0, 0, 0, '\(StateHash().hex)', '', 0
+            WHERE NOT EXISTS (SELECT 1 FROM state) AND NOT EXISTS (SELECT 1 FROM nodes)
+                AND NOT EXISTS (SELECT 1 FROM events)
+            """)
         try self.init(connection, maxV2Events: maxV2Events, defersCheckpoint: wal?.hasOnlyCommits == true)
         // New frames must not be followed by the valid ones that came after the corruption.
         if verdict.isCorrupted { _ = try reclaimSpace() }
@@ -106,20 +97,18 @@ package final class StateWriter {
         self.connection = connection
         self.maxV2Events = maxV2Events
         func prepare(_ sql: String) throws(StorageError) -> Statement {
-            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+            try connection.prepare(sql)
         }
-        values = try mapErrors { () throws(SQLiteError) in try ValueLog(connection) }
-        mvcc = try mapErrors { () throws(SQLiteError) in try MVCCWriter(connection) }
-        sweep = try mapErrors { () throws(SQLiteError) in try RevisionSweep(connection) }
-        insert = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "nodes", columns: 8) }
-        upsert = try mapErrors { () throws(SQLiteError) in
-            try RowInserter(
-                connection, into: "nodes", columns: 8,
-                onConflict: """
-                    ON CONFLICT(parent, name) DO UPDATE SET dir = excluded.dir, value = excluded.value, created = excluded.created,
-                        modified = excluded.modified, expiration = excluded.expiration, value_index = excluded.value_index
-                    """)
-        }
+        values = try ValueLog(connection)
+        mvcc = try MVCCWriter(connection)
+        sweep = try RevisionSweep(connection)
+        insert = try RowInserter(connection, into: "nodes", columns: 8)
+        upsert = try RowInserter(
+            connection, into: "nodes", columns: 8,
+            onConflict: """
+                ON CONFLICT(parent, name) DO UPDATE SET dir = excluded.dir, value = excluded.value, created = excluded.created,
+                    modified = excluded.modified, expiration = excluded.expiration, value_index = excluded.value_index
+                """)
         delete = try prepare("DELETE FROM nodes WHERE parent = ? AND name = ?")
         deleteSubtree = try prepare("DELETE FROM nodes WHERE parent = ?1 OR (parent >= ?2 AND parent < ?3)")
         insertEvent = try prepare("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
@@ -179,7 +168,7 @@ package final class StateWriter {
             history?.record(buffer, from: StateMark(state), to: StateMark(newState), stored: stored)
         }
         do {
-            try connection.transaction { () throws(SQLiteError) in
+            try connection.transaction { () throws(StorageError) in
                 try migrate(to: newState.format)
                 for path in buffer.cleared { try clear(path, references) }
                 try putNodes(of: buffer, isFirstTime: isFirstTime, references)
@@ -201,7 +190,7 @@ package final class StateWriter {
             }
         } catch {
             connection.rollBack()
-            throw StorageError(error)
+            throw error
         }
         Failpoint.hit("tree.write.after-commit")
         (state, checksum, members, access) = (newState, next, nextMembers, nextAccess)
@@ -211,7 +200,7 @@ package final class StateWriter {
     }
 
     /// Runs in the flush's transaction, so that the schema always matches the applied position.
-    private func migrate(to format: Int) throws(SQLiteError) {
+    private func migrate(to format: Int) throws(StorageError) {
         for migration in Schema.state where migration.format > state.format && migration.format <= format {
             try Migrator.apply(migration, to: connection)
             Failpoint.hit("tree.migrated")
@@ -234,14 +223,14 @@ package final class StateWriter {
         try requireSpaceForBlockedCheckpoint()
         do {
             var next = sweep
-            try connection.transaction { () throws(SQLiteError) in
+            try connection.transaction { () throws(StorageError) in
                 try next.step(upTo: compacted, maxRows: maxChanges, shouldStop: shouldStop)
                 Failpoint.hit("tree.compact.before-commit")
             }
             sweep = next
         } catch {
             connection.rollBack()
-            throw StorageError(error)
+            throw error
         }
         return !isCompacted(upTo: compacted)
     }
@@ -315,7 +304,7 @@ package final class StateWriter {
 
     // MARK: Rows
 
-    private func clear(_ path: TreePath, _ references: ValueLog.References) throws(SQLiteError) {
+    private func clear(_ path: TreePath, _ references: ValueLog.References) throws(StorageError) {
         try values.clear(path, references)
         try remove(path, references)
         let (first, end) = StateReader.parentsBelow(path)
@@ -325,7 +314,7 @@ package final class StateWriter {
         try deleteSubtree.run()
     }
 
-    private func remove(_ path: TreePath, _ references: ValueLog.References) throws(SQLiteError) {
+    private func remove(_ path: TreePath, _ references: ValueLog.References) throws(StorageError) {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
         let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
         _ = try values.put(nil, parent: parent, name: name, references)
@@ -336,7 +325,7 @@ package final class StateWriter {
 
     /// Writes each path once, so that no lookup can miss a row that is bound but not yet inserted. For a node known to be new,
     /// the lookup of the old value is skipped, and a plain insert suffices, which needs no statement journal.
-    private func putNodes(of buffer: WriteBuffer, isFirstTime: Bool, _ references: ValueLog.References) throws(SQLiteError) {
+    private func putNodes(of buffer: WriteBuffer, isFirstTime: Bool, _ references: ValueLog.References) throws(StorageError) {
         let (changes, newest) = (buffer.changes, buffer.lastChanges.indexes)
         func isNew(_ positions: LastChanges.Indexes) -> Bool { isFirstTime && changes[positions.first].isNew }
         let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
@@ -354,7 +343,7 @@ package final class StateWriter {
         precondition(insert.isDone && upsert.isDone, "state: all nodes must be written")
     }
 
-    private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ references: ValueLog.References) throws(SQLiteError) {
+    private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ references: ValueLog.References) throws(StorageError) {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
         let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
         let valueIndex = try isNew ? values.put(new: node) : values.put(node, parent: parent, name: name, references)
@@ -371,7 +360,7 @@ package final class StateWriter {
         try inserter.insert()
     }
 
-    private func put(_ event: Event, _ references: ValueLog.References) throws(SQLiteError) {
+    private func put(_ event: Event, _ references: ValueLog.References) throws(StorageError) {
         let indexes = try values.put(event, references)
         try insertEvent.bind(1, Int64(bitPattern: event.index))
         try insertEvent.bind(2, Int64(event.action.rawValue))
@@ -396,7 +385,7 @@ package final class StateWriter {
         try insertEvent.run()
     }
 
-    private func put(_ members: [Member]) throws(SQLiteError) {
+    private func put(_ members: [Member]) throws(StorageError) {
         try connection.execute("DELETE FROM members")
         let row = try connection.prepare("INSERT INTO members VALUES (?, ?, ?, ?, ?, ?, ?)")
         for member in members {
@@ -412,7 +401,7 @@ package final class StateWriter {
     }
 
     /// Must be the transaction's last write, because the checksum covers the others.
-    private func put(_ state: StateMetadata, _ checksum: StateChecksum, leases: UInt64) throws(SQLiteError) {
+    private func put(_ state: StateMetadata, _ checksum: StateChecksum, leases: UInt64) throws(StorageError) {
         try saveState.bind(1, Int64(bitPattern: state.applied.index.value))
         try saveState.bind(2, Int64(bitPattern: state.applied.term.value))
         try saveState.bind(3, state.time)
@@ -446,7 +435,7 @@ extension StateWriter {
         let ordinary = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         let stored = try ordinary.reader().maxV2Events()
         try ordinary.closeAsFile()
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .builder) }
+        let connection = try Connection(path, as: .builder)
         return try StateWriter(connection, maxV2Events: maxV2Events ?? stored, defersCheckpoint: true)
     }
 
@@ -456,12 +445,10 @@ extension StateWriter {
     /// Closes the database and leaves a single file without a WAL, which any SQLite can open anywhere.
     package func closeAsFile() throws(StorageError) {
         let path = connection.path
-        try mapErrors { () throws(SQLiteError) in
-            try connection.checkpoint(.truncate)
-            guard try connection.text("PRAGMA journal_mode=DELETE") == "delete" else {
-                throw SQLiteError(
-                    extendedCode: 5, message: "a reader still has the file open", file: path, sql: "PRAGMA journal_mode")
-            }
+        try connection.checkpoint(.truncate)
+        guard try connection.text("PRAGMA journal_mode=DELETE") == "delete" else {
+            throw StorageError(
+                extendedCode: 5, message: "a reader still has the file open", file: path, sql: "PRAGMA journal_mode")
         }
         connection.close()
         try FileOperations.remove(path + "-wal")
@@ -516,7 +503,7 @@ extension StateWriter {
     package func sizeCache(forDirtyBytes bytes: Int, hasLargeDeletion: Bool = false) throws(StorageError) {
         let pragma =
             hasLargeDeletion ? ConnectionProfile.streamingCachePragma : ConnectionProfile.stateCachePragma(dirtyBytes: bytes)
-        try mapErrors { () throws(SQLiteError) in try connection.execute(pragma) }
+        try connection.execute(pragma)
     }
 
     /// Returns the size of the pages that `body` writes to the WAL.
@@ -579,9 +566,9 @@ extension StateWriter {
     /// Every page must have a valid checksum; the state hash and `StateChecksum` show that the pages belong to the same
     /// transaction.
     package static func verify(_ path: String) throws(StorageError) {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .stateWriter) }
+        let connection = try Connection(path, as: .stateWriter)
         defer { connection.close() }
-        do { guard try Migrator.requireKnown(connection, Schema.state) > 0 else { return } } catch { throw StorageError(error) }
+        guard try Migrator.requireKnown(connection, Schema.state) > 0 else { return }
         let state: StateMetadata
         let leftovers = Leftovers()
         do { state = try StateCheck.run(StateReader(connection), tolerating: leftovers).state } catch {
@@ -609,7 +596,7 @@ extension StateWriter {
         do throws(StorageError) {
             _ = try CheckpointMarker(of: connection.path).checkpoint(connection, .truncate, applied: nil)
             guard FileOperations.size(connection.path + "-wal") == 0 else { return }
-            try mapErrors { () throws(SQLiteError) in try connection.seal() }
+            try connection.seal()
         } catch .diskFull {} catch { throw error }
     }
 }
@@ -638,32 +625,30 @@ extension StateWriter {
     /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does not grow
     /// meanwhile. Waiting gains nothing if the list is far too long already, as a large v2 deletion may have left it.
     package func isCompactionAheadOfVacuum() throws(StorageError) -> Bool {
-        let free = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
+        let free = try connection.integer("PRAGMA freelist_count")
         return (1...maxSpareBytes).contains(Int(free ?? 0) * 4096 - maxSpareBytes)
     }
 
     /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
     package func vacuumStep(isIdle: Bool, maxPages: Int = .max) throws(StorageError) -> Bool {
-        try mapErrors { () throws(SQLiteError) in
-            guard let total = try connection.integer("PRAGMA page_count"),
-                let free = try connection.integer("PRAGMA freelist_count")
-            else {
-                return false
-            }
-            (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
-            let spare = spareBytes(isIdle: isIdle) / 4096
-            // Each page that is cut off would have to be saved for the transfer.
-            guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
-            guard !Leftovers.hasPages(connection.path) else { return false }
-            Failpoint.hit("tree.give-back")
-            try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
-            return true
+        guard let total = try connection.integer("PRAGMA page_count"),
+            let free = try connection.integer("PRAGMA freelist_count")
+        else {
+            return false
         }
+        (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
+        let spare = spareBytes(isIdle: isIdle) / 4096
+        // Each page that is cut off would have to be saved for the transfer.
+        guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
+        guard !Leftovers.hasPages(connection.path) else { return false }
+        Failpoint.hit("tree.give-back")
+        try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
+        return true
     }
 
     /// Runs all vacuum steps now, if at least this much space is free in the file. A full disk only ends it early.
     package func vacuum(ifFreeBytesReach threshold: Int) throws(StorageError) {
-        let freePages = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA freelist_count") }
+        let freePages = try connection.integer("PRAGMA freelist_count")
         guard Int(freePages ?? 0) * 4096 >= threshold else { return }
         do throws(StorageError) {
             var steps = 0
@@ -706,7 +691,7 @@ extension StateWriter {
     package func setBudget(_ new: SpaceBudget) throws(StorageError) {
         guard new != budget else { return }
         budget = new
-        try mapErrors { () throws(SQLiteError) in try connection.execute("PRAGMA journal_size_limit=\(maxWALFileBytes)") }
+        try connection.execute("PRAGMA journal_size_limit=\(maxWALFileBytes)")
     }
 
     private var maxWALFileBytes: Int { min(2 * budget.walBytes, 64 << 20) }
@@ -745,9 +730,7 @@ extension StateWriter {
 
 extension Connection {
     package func bytesInUse() throws(StorageError) -> Int {
-        try mapErrors { () throws(SQLiteError) in
-            let pages = (try integer("PRAGMA page_count") ?? 0) - (try integer("PRAGMA freelist_count") ?? 0)
-            return Int(pages) * (try pageBytes())
-        }
+        let pages = (try integer("PRAGMA page_count") ?? 0) - (try integer("PRAGMA freelist_count") ?? 0)
+        return Int(pages) * (try pageBytes())
     }
 }

@@ -6,12 +6,10 @@ package final class ReadTransaction {
     private let connection: Connection
 
     package init(on path: String) throws(StorageError) {
-        connection = try mapErrors { () throws(SQLiteError) in
-            let connection = try Connection(path, as: .reader)
-            try connection.execute("BEGIN")
-            _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
-            return connection
-        }
+        let connection = try Connection(path, as: .reader)
+        try connection.execute("BEGIN")
+        _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
+        self.connection = connection
     }
 
     deinit { connection.close() }

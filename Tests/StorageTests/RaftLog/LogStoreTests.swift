@@ -178,7 +178,7 @@ struct LogStoreTests {
         try connection.execute("INSERT INTO schema_migrations VALUES (99, 'future', '')")
         connection.close()
         let error = try #require(throws: StorageError.self) { try LogStore(path) }
-        guard case .rejected(let text) = error else {
+        guard case .newerFormat(let text) = error else {
             Issue.record("\(error)")
             return
         }

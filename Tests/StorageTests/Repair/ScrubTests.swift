@@ -128,8 +128,8 @@ struct ScrubTests {
 
     @Test func duplicateRowInTheStateDatabaseLeadsToHealing() {
         let directory = DataDirectory(path: "/data")
-        let error = SQLiteError(extendedCode: 1555, message: "UNIQUE constraint failed", file: directory.stateDatabase)
-        #expect(StorageError(error).isCorruption(inStateOf: directory))
+        let error = StorageError(extendedCode: 1555, message: "UNIQUE constraint failed", file: directory.stateDatabase)
+        #expect(error.isCorruption(inStateOf: directory))
     }
 
     @Test func frozenStateIsSoundWhileWritesAndCheckpointsGoOn() throws {

@@ -101,7 +101,7 @@ struct StateWriterTests {
             { _ = try StateWriter(self.path, maxV2Events: 10) }, { _ = try StateReader(path: self.path, as: .reader) },
         ] {
             let error = try #require(throws: StorageError.self) { try open() }
-            guard case .rejected(let text) = error, text.contains("99"), text.contains(path) else {
+            guard case .newerFormat(let text) = error, text.contains("99"), text.contains(path) else {
                 Issue.record("\(error)")
                 return
             }
@@ -135,8 +135,6 @@ struct StateWriterTests {
                 if offset >= 100 {
                     #expect(reason == "the checksum of page \(offset / 4096 + 1) is wrong", "byte \(offset), seed \(seed)")
                 }
-            } catch let error as SQLiteError {
-                #expect(error.isCorruption, "byte \(offset), seed \(seed): \(error)")
             }
         }
     }

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Members
 import Recovery
 import StateStore
 import StorageFiles
@@ -68,7 +67,7 @@ struct VerifyCommand: ParsableCommand {
         for notice in result.notices { Output.print("note: \(notice)") }
         for problem in result.problems { Output.print("problem: \(problem)") }
         guard !result.problems.isEmpty else { return Output.print("ok: no problem found") }
-        if result.problems.contains(where: { $0.contains(FormatVersion.advice) }) {
+        if result.hasNewerFormat {
             return Output.print("a file has a newer format; verify again with the newer etcliteutl")
         }
         let flags = remote.isGiven ? "--restore-command ... --list-command ..." : "--archive \(source)"

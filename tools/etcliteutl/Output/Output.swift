@@ -65,7 +65,7 @@ enum Output {
     static func fail(_ error: RecoveryError) -> Never {
         standardError("etcliteutl: \(error)")
         switch error {
-        case .rejected: exit(1)
+        case .rejected, .newerFormat: exit(1)
         case .inaccessible: exit(2)
         }
     }

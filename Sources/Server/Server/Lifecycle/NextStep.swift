@@ -63,8 +63,9 @@ struct NextStep {
             let paths = directory.isLogOnStateDisk ? path : "\(path) \(quoted(directory.logDirectory))"
             return NextStep("Free some space and start again. To see how much is left", run: "df -h \(paths)")
         case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
-        case .removed, .failed: return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")
-        case .rejected:
+        case .removed, .sqlite, .failed:
+            return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")
+        case .rejected, .newerFormat:
             // An error before the lock is taken concerns the permissions.
             guard case .process(let pid?) = directory.lockHolder else { return inspect(directory.member) }
             guard pid == getpid() else { return NextStep("To see that process", run: "ps -fp \(pid)") }

@@ -184,7 +184,7 @@ struct Delivery: Sendable {
         -> Segment?
     {
         try FileOperations.requireFile(path, followLinks: true)
-        let segment = try Segment(mapErrors { () throws(SQLiteError) in try Connection(path, as: .immutable) }, file)
+        let segment = try Segment(try Connection(path, as: .immutable), file)
         segment?.interrupt { cancellation.isCancelled }
         try segment?.verify()
         return segment

@@ -59,8 +59,8 @@ package struct ImportRehearsal {
             return .imported(try ImportRehearsal(finishing: converted, at: copy, startedAt: start))
         } catch {
             switch error {
-            case .diskFull, .locked, .removed, .failed: throw error
-            case .rejected, .corrupted:
+            case .diskFull, .locked, .removed, .sqlite, .failed: throw error
+            case .rejected, .newerFormat, .corrupted:
                 return .rejected(
                     "\(error)".replacing(copy.wal, with: site.wal).replacing(scratch.path, with: site.directory.path))
             }

@@ -51,7 +51,7 @@ package struct LogRepair {
         defer { log.connection.close() }
         do throws(StorageError) {
             try log.visit(from: log.compactionPoint) { _, _ in true }
-            try mapErrors { () throws(SQLiteError) in try log.connection.checkIntegrity() }
+            try log.connection.checkIntegrity()
             return false
         } catch { return error.isCorruption }
     }
@@ -108,10 +108,11 @@ package struct LogRepair {
 
     /// Moves all commits into the database file. SQLite would apply a remaining WAL to the file that takes its name.
     private static func removeWAL(of path: String) throws(StorageError) {
-        let result = try mapErrors { () throws(SQLiteError) in
+        let result: Connection.Checkpoint
+        do {
             let connection = try Connection(path, as: .durableWriter)
             defer { connection.close() }
-            return try connection.checkpoint(.truncate, timeoutMilliseconds: 1000)
+            result = try connection.checkpoint(.truncate, timeoutMilliseconds: 1000)
         }
         guard result.isComplete else { throw blocked(path) }
         try FileOperations.synchronize(path)

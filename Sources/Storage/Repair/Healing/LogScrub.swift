@@ -16,9 +16,9 @@ package struct LogScrub {
     ///
     /// - Returns: Whether the pass is complete.
     package mutating func step(while shouldContinue: (Int) -> Bool) throws(StorageError) -> Bool {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
+        let connection = try Connection(path, as: .reader)
         defer { connection.close() }
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        try connection.execute("BEGIN")
         let log = try LogContents(connection)
         // The log may have been compacted or truncated since the last slice.
         let last = min(end ?? Index(.max), try log.last())

@@ -47,7 +47,7 @@ package final class StateRepair {
         guard let connection = try? Connection(path, as: .reader) else { return }
         defer { connection.close() }
         do { try Migrator.requireKnown(connection, Schema.state) } catch {
-            if case .newer = error { throw StorageError(error) }
+            if case .newerFormat = error { throw error }
         }
     }
 

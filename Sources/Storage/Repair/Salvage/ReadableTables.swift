@@ -34,14 +34,14 @@ final class ReadableTables {
             throw .rejected("\(path) is not an etclite state database or backup; name a data directory or a backup")
         }
         if let id = file.page(1)?[68..<72].reduce(Int64(0), { $0 << 8 | Int64($1) }), id != Schema.state[0].applicationID {
-            throw StorageError(Migrator.MigrationError.unknown(file: path, applicationID: id))
+            throw Migrator.unknownFormat(of: path, applicationID: id)
         }
         let number = try ReadableTables.schemaNumber(walker, roots["schema_migrations"]) ?? headerNumber
         format = try ReadableTables.requireKnownFormat(number ?? 0, path)
         connection = try ReadableTables.makeDatabase(scratch, format: format)
         if number == nil { gapsByTable["schema_migrations"] = [Gap(after: nil, before: nil)] }
         if let root = roots["backup"] { try walker.walk(root) { manifest = $0 } }
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN") }
+        try connection.execute("BEGIN")
         for table in try ReadableTables.tables(in: connection).keys.sorted() where table != "schema_migrations" {
             guard let root = roots[table] else {
                 gapsByTable[table] = [Gap(after: nil, before: nil)]
@@ -56,23 +56,23 @@ final class ReadableTables {
 
     func isComplete(_ tables: String...) -> Bool { tables.allSatisfy { gaps(in: $0).isEmpty } }
 
-    func execute(_ sql: String) throws(StorageError) { try mapErrors { () throws(SQLiteError) in try connection.execute(sql) } }
+    func execute(_ sql: String) throws(StorageError) { try connection.execute(sql) }
 
     /// Nil stands for NULL.
     func integer(_ sql: String) throws(StorageError) -> Int64? {
-        try mapErrors { () throws(SQLiteError) in try connection.integer(sql) }
+        try connection.integer(sql)
     }
 
     func forEachRow(_ sql: String, _ body: (Statement) throws(StorageError) -> Void) throws(StorageError) {
-        let rows = try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+        let rows = try connection.prepare(sql)
         defer { rows.reset() }
-        while try mapErrors({ () throws(SQLiteError) in try rows.step() }) { try body(rows) }
+        while try rows.step() { try body(rows) }
     }
 
     private var statements: [String: Statement] = [:]
 
     /// Runs a statement that is prepared only once.
-    func run(_ sql: String, _ values: [StoredValue]) throws(SQLiteError) {
+    func run(_ sql: String, _ values: [StoredValue]) throws(StorageError) {
         let statement = if let prepared = statements[sql] { prepared } else { try connection.prepare(sql) }
         statements[sql] = statement
         for (position, value) in zip(Int32(1)..., values) {
@@ -108,7 +108,7 @@ final class ReadableTables {
     private func insert(_ row: [StoredValue], _ sql: String) throws(StorageError) -> Bool {
         do { try run(sql, row) } catch {
             // SQLITE_CONSTRAINT, SQLITE_MISMATCH
-            guard [19, 20].contains(error.code) else { throw StorageError(error) }
+            guard case .sqlite(let result) = error, [19, 20].contains(result.code) else { throw error }
             return false
         }
         return true
@@ -117,25 +117,18 @@ final class ReadableTables {
     // MARK: The schema
 
     private static func makeDatabase(_ path: String, format: Int) throws(StorageError) -> Connection {
-        let connection = try mapErrors { () throws(SQLiteError) in
-            let connection = try Connection(path, as: .scratch)
-            try connection.execute(ConnectionProfile.incrementalVacuumPragma)
-            // A statement that violates a constraint must be undone.
-            try connection.execute("PRAGMA journal_mode=MEMORY")
-            return connection
-        }
-        do throws(Migrator.MigrationError) { _ = try Migrator.migrate(connection, Schema.state, upTo: format) } catch {
-            throw StorageError(error)
-        }
+        let connection = try Connection(path, as: .scratch)
+        try connection.execute(ConnectionProfile.incrementalVacuumPragma)
+        // A statement that violates a constraint must be undone.
+        try connection.execute("PRAGMA journal_mode=MEMORY")
+        _ = try Migrator.migrate(connection, Schema.state, upTo: format)
         return connection
     }
 
     private static func tables(in connection: Connection) throws(StorageError) -> [String: UInt32] {
         var roots: [String: UInt32] = [:]
-        try mapErrors { () throws(SQLiteError) in
-            try connection.forEachRow("SELECT name, rootpage FROM sqlite_schema WHERE type = 'table'") {
-                roots[$0.text(0)] = UInt32(clamping: $0.integer(1))
-            }
+        try connection.forEachRow("SELECT name, rootpage FROM sqlite_schema WHERE type = 'table'") {
+            roots[$0.text(0)] = UInt32(clamping: $0.integer(1))
         }
         return roots
     }
@@ -158,7 +151,7 @@ final class ReadableTables {
         guard !isComplete else { return (roots, true) }
         let reference = try makeDatabase(":memory:", format: format)
         let migrated = try tables(in: reference)
-        try mapErrors { () throws(SQLiteError) in try reference.execute("VACUUM") }
+        try reference.execute("VACUUM")
         let layouts = [migrated, try tables(in: reference)].filter { layout in
             roots.allSatisfy { layout[$0.key] ?? $0.value == $0.value }
         }

@@ -59,7 +59,7 @@ final class SalvagedKeys {
     }
 
     private func run(_ sql: String, _ space: KeySpace, _ key: [UInt8], _ more: [StoredValue] = []) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in try tables.run(sql, [.integer(Int64(space.rawValue)), .blob(key)] + more) }
+        try tables.run(sql, [.integer(Int64(space.rawValue)), .blob(key)] + more)
     }
 
     // MARK: Other sources

@@ -235,7 +235,7 @@ package final class StateSalvage {
     /// Returns the position that the file records.
     private func importState(at position: LogPosition, to path: String) throws(StorageError) -> LogPosition {
         guard metadata.format <= FormatVersion.latest else {
-            throw .rejected("the history has format \(metadata.format): \(FormatVersion.advice)")
+            throw .newerFormat("the history has format \(metadata.format)")
         }
         let target = try StateImport(path)
         (target.ttlClockOffset, target.format) = (metadata.ttlClockOffset, metadata.format)

@@ -19,11 +19,12 @@ extension FullVerification {
             first = chain.entries == 0 ? nil : log.compactionPoint.position.index.next
             (entries, last, commit) = (chain.entries, chain.tail.position.index, log.hardState.commit)
             for finding in chain.findings { report(finding) }
-            let staleRows = try mapErrors { () throws(SQLiteError) in
+            let staleRows: Int64
+            do {
                 let query = try connection.prepare("SELECT count(*) FROM log WHERE \"index\" <= ?")
                 try query.bind(1, Int64(clamping: log.compactionPoint.position.index.value))
                 defer { query.reset() }
-                return try query.step() ? query.integer(0) : 0
+                staleRows = try query.step() ? query.integer(0) : 0
             }
             if staleRows > 0 {
                 report(

@@ -12,6 +12,8 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
     /// The table, row, page or frame.
     package let location: String
     package let problem: String
+    /// Whether a later release wrote the file, which is then no defect.
+    package private(set) var isNewerFormat = false
 
     package init(file: String, location: String, problem: String) {
         self.file = file
@@ -24,8 +26,9 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
         case .corrupted(let file, let location, let reason): self.init(file: file, location: location, problem: reason)
         case .rejected(let text), .diskFull(let text), .failed(let text):
             self.init(file: file, location: "the file", problem: text)
-        case .locked, .removed: self.init(file: file, location: "the file", problem: error.description)
+        case .newerFormat, .locked, .removed, .sqlite: self.init(file: file, location: "the file", problem: error.description)
         }
+        isNewerFormat = error.isNewerFormat
     }
 
     package var description: String { "\(file): \(location): \(problem)" }
@@ -176,9 +179,7 @@ package final class FullVerification {
     func checkStructure(_ connection: Connection, onLostPages: ((String) -> Void)? = nil) -> Bool {
         progress?("checking the structure of \(connection.path)", 0, nil)
         let problems = attempt(connection.path) { () throws(StorageError) in
-            try mapErrors { () throws(SQLiteError) in
-                try connection.integrityProblems(limit: FullVerification.maxFindings, onLostPages: onLostPages)
-            }
+            try connection.integrityProblems(limit: FullVerification.maxFindings, onLostPages: onLostPages)
         }
         guard let problems else { return false }
         for problem in problems { report(connection.path, "the structure", problem) }

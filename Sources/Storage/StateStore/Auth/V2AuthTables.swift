@@ -4,7 +4,7 @@ import SQLite
 /// Stores the v2 users, roles and auth switch in the state database. The data is small, so it is read once and rewritten in full
 /// on each change.
 enum V2AuthTables {
-    static func write(_ access: V2AuthStore, into connection: Connection) throws(SQLiteError) {
+    static func write(_ access: V2AuthStore, into connection: Connection) throws(StorageError) {
         for table in ["v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_role_permissions"] {
             try connection.execute("DELETE FROM \(table)")
         }
@@ -42,7 +42,7 @@ enum V2AuthTables {
         }
     }
 
-    static func read(from connection: Connection) throws(SQLiteError) -> V2AuthStore {
+    static func read(from connection: Connection) throws(StorageError) -> V2AuthStore {
         let isEnabled = try connection.integer("SELECT enabled FROM v2_auth") == 1
         var granted: [AuthName: [AuthName]] = [:]
         try connection.forEachRow("SELECT user, role FROM v2_user_roles ORDER BY user, position") { row in

@@ -8,7 +8,7 @@ enum V3AuthTables {
         (.read, "read"), (.write, "write"), (.readWrite, "readwrite"),
     ]
 
-    static func write(_ access: V3AuthStore, into connection: Connection) throws(SQLiteError) {
+    static func write(_ access: V3AuthStore, into connection: Connection) throws(StorageError) {
         for table in ["v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_role_permissions"] {
             try connection.execute("DELETE FROM \(table)")
         }
@@ -44,7 +44,7 @@ enum V3AuthTables {
         }
     }
 
-    static func read(from connection: Connection) throws(SQLiteError) -> V3AuthStore {
+    static func read(from connection: Connection) throws(StorageError) -> V3AuthStore {
         var (isEnabled, revision) = (false, UInt64(1))
         try connection.forEachRow("SELECT enabled, revision FROM v3_auth") { row in
             (isEnabled, revision) = (row.integer(0) == 1, UInt64(max(1, row.integer(1))))

@@ -45,7 +45,7 @@ package enum StateCheck {
         state: StateMetadata, summary: StateSummary
     ) {
         let onLostPages = leftovers.map { found in { (text: String) in found.pages = text } }
-        try mapErrors { () throws(SQLiteError) in try reader.connection.checkIntegrity(onLostPages: onLostPages) }
+        try reader.connection.checkIntegrity(onLostPages: onLostPages)
         let (state, summary) = try requireHash(reader)
         func require(_ location: String, _ problem: String?) throws(StorageError) {
             if let problem { throw .corrupted(file: reader.connection.path, location: location, reason: problem) }

@@ -17,7 +17,7 @@ extension StateReader {
             """, columns: 5)
         guard row.count == 5 else { return "the consistency query returned no result" }
         let counters = state.revisions
-        let scan = try mapErrors { () throws(SQLiteError) in try RevisionScan(connection, compacted: counters.compacted) }
+        let scan = try RevisionScan(connection, compacted: counters.compacted)
         if let invalid = [counters.current, counters.compacted, counters.change].first(where: { $0 < 0 || $0 > maxCounter }) {
             return "the counter \(invalid) is out of range"
         }
@@ -73,7 +73,7 @@ private struct RevisionScan {
     private(set) var missing: Int64 = 0
     private(set) var last: (change: Int64, revision: Int64) = (0, 0)
 
-    init(_ connection: Connection, compacted: Int64) throws(SQLiteError) {
+    init(_ connection: Connection, compacted: Int64) throws(StorageError) {
         let rows = try connection.prepare(
             """
             SELECT row.change, row.revision,

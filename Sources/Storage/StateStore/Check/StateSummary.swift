@@ -42,32 +42,28 @@ package struct StateSummary {
 
     private mutating func addKeysByChecksum(_ reader: StateReader) throws(StorageError) {
         let rows = reader.mvcc
-        try mapErrors { () throws(SQLiteError) in
-            let cursor = try rows.makeLiveKeyCursor(KeyRange([], .open), lease: nil)
-            defer { cursor.stop() }
-            while let cached = try cursor.next(), let state = cached.state {
-                keys += 1
-                hash.add(
-                    key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-                    valueSum: cached.valueSum)
-            }
+        let cursor = try rows.makeLiveKeyCursor(KeyRange([], .open), lease: nil)
+        defer { cursor.stop() }
+        while let cached = try cursor.next(), let state = cached.state {
+            keys += 1
+            hash.add(
+                key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+                valueSum: cached.valueSum)
         }
     }
 
     private mutating func addKeys(_ reader: StateReader, _ progress: ((Int) -> Void)?) throws(StorageError) {
         let rows = reader.mvcc
         var (count, sum) = (0, StateHash())
-        try mapErrors { () throws(SQLiteError) in
-            let cursor = try rows.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)
-            defer { cursor.stop() }
-            while let cached = try cursor.next()?.known {
-                guard let state = cached.state else { continue }
-                count += 1
-                sum.add(
-                    key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-                    valueSum: StateHash.sum(of: state.value))
-                if count % 50_000 == 0 { progress?(nodes + count) }
-            }
+        let cursor = try rows.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)
+        defer { cursor.stop() }
+        while let cached = try cursor.next()?.known {
+            guard let state = cached.state else { continue }
+            count += 1
+            sum.add(
+                key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+                valueSum: StateHash.sum(of: state.value))
+            if count % 50_000 == 0 { progress?(nodes + count) }
         }
         keys = count
         hash.add(sum)

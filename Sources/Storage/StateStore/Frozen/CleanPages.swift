@@ -28,9 +28,7 @@ package final class CleanPages {
     /// - Parameter connection: Has the `overlay` profile or an empty WAL, and makes no more changes.
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
-        (pageBytes, pageCount) = try mapErrors { () throws(SQLiteError) in
-            (try connection.pageBytes(), Int(try connection.integer("PRAGMA page_count") ?? 0))
-        }
+        (pageBytes, pageCount) = (try connection.pageBytes(), Int(try connection.integer("PRAGMA page_count") ?? 0))
         layout = PageLayout(pageBytes: pageBytes)
         usableBytes = pageBytes - PageChecksum.bytes
         free = [UInt64](repeating: 0, count: pageCount / 64 + 1)
@@ -184,9 +182,7 @@ package final class CleanPages {
     // MARK: Reading
 
     private func readStored(_ numbers: Range<Int>) throws(StorageError) -> [UInt8] {
-        try mapErrors { () throws(SQLiteError) in
-            try connection.readMainFile(at: (numbers.lowerBound - 1) * pageBytes, count: numbers.count * pageBytes)
-        }
+        try connection.readMainFile(at: (numbers.lowerBound - 1) * pageBytes, count: numbers.count * pageBytes)
     }
 
     private func verifiedPage(_ number: Int) throws(StorageError) -> [UInt8] {

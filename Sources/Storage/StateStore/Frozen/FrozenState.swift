@@ -14,7 +14,7 @@ package final class FrozenState: Sendable {
 
     /// Opens the frozen database. Changes stay in memory.
     package func connect() throws(StorageError) -> Connection {
-        try mapErrors { () throws(SQLiteError) in try Connection(path, as: .overlay, showing: file) }
+        try Connection(path, as: .overlay, showing: file)
     }
 
     /// Runs `body`, which reads the file, and throws unless the file was frozen until `body` ended. Whatever `body` has found in
@@ -125,7 +125,7 @@ final class FrozenStates {
 
     /// - Precondition: The last checkpoint of `connection` was complete.
     fileprivate func add(_ connection: Connection, savingIn directory: String) throws(StorageError) -> FrozenState? {
-        let pageBytes = try mapErrors { () throws(SQLiteError) in try connection.pageBytes() }
+        let pageBytes = try connection.pageBytes()
         guard let size = FileOperations.size(connection.path), connection.observeOverwrites({ [self] in save(before: $0) }) else {
             return nil
         }
@@ -189,7 +189,7 @@ extension StateWriter {
     /// - Returns: Nil if a reader or a full disk prevents the checkpoint, or if the file lacks the page checksums or the
     ///   pointer map on which `StateStream` relies.
     package func freeze(savingIn directory: String) throws(StorageError) -> FrozenState? {
-        let hasPointerMap = try mapErrors { () throws(SQLiteError) in try connection.integer("PRAGMA auto_vacuum") != 0 }
+        let hasPointerMap = try connection.integer("PRAGMA auto_vacuum") != 0
         guard hasPointerMap, connection.hasPageChecksums else { return nil }
         // The WAL file keeps its size, because a vacuum on a full disk has no other space.
         guard try checkpointIfItFits(truncates: connection.needsSeal) else { return nil }

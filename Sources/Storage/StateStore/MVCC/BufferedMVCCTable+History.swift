@@ -115,9 +115,9 @@ extension BufferedMVCCTable {
 
         /// Collects the stored changes from number `first` to `last`.
         mutating func read(_ rows: MVCCReader, from first: Int64, upTo last: Int64, shouldStop: () -> Bool = { false })
-            throws(SQLiteError)
+            throws(StorageError)
         {
-            try rows.changes(from: first, compacted: request.compacted) { (row, state) throws(SQLiteError) in
+            try rows.changes(from: first, compacted: request.compacted) { (row, state) throws(StorageError) in
                 guard row.change <= last, admits(row.revision, change: row.change) else { return false }
                 if matches(row.key), row.key.compareBytes(to: firstUnreadKey(at: row.change)) >= 0 {
                     let wantsPrevious = wantsPrevious(revision: row.revision, version: row.version)
@@ -135,14 +135,14 @@ extension BufferedMVCCTable {
     func changes(_ request: HistoryRequest, isRetained: (Int64) -> Bool = { _ in false }) throws(StorageError) -> HistoryChunk {
         guard request.first <= request.last else { return ([], request.first, nil) }
         return try reader.withSnapshot { () throws(StorageError) in
-            let stored = try mapErrors { () throws(SQLiteError) in try rows.counters() }
+            let stored = try rows.counters()
             guard let request = request.limited(by: stored.compacted, isRetained) else { return ([], request.first, nil) }
             var scan = HistoryCollector(request)
             let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
             // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
             let buffers = try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
             if first < buffers[0].first {
-                try mapErrors { () throws(SQLiteError) in try scan.read(rows, from: first, upTo: buffers[0].first - 1) }
+                try scan.read(rows, from: first, upTo: buffers[0].first - 1)
             }
             for buffer in buffers {
                 var number = max(first, buffer.first)
@@ -191,6 +191,6 @@ extension BufferedMVCCTable {
 
     private func replacedState(_ change: Int64, _ key: KeyBytes) throws(StorageError) -> KeyValue? {
         if let change = bufferedChange(change) { return change.version == 0 ? nil : change.state }
-        return try mapErrors { () throws(SQLiteError) in try rows.replacedState(change, key: key.bytes) }
+        return try rows.replacedState(change, key: key.bytes)
     }
 }

@@ -6,7 +6,7 @@ import StorageFiles
 extension BufferedMVCCTable {
     func withView<Value>(_ body: (MergedView) throws(StorageError) -> Value) throws(StorageError) -> Value {
         let (value, counts) = try reader.withSnapshot { () throws(StorageError) in
-            let view = MergedView(snapshot(), rows, stored: try mapErrors(rows.counters))
+            let view = MergedView(snapshot(), rows, stored: try rows.counters())
             return (try body(view), view.counts)
         }
         learn(counts)
@@ -30,6 +30,6 @@ extension BufferedMVCCTable {
         if let change = active.lastChange(upTo: revision) ?? frozen?.lastChange(upTo: revision) { return change }
         let stored = (frozen?.first ?? active.first) - 1
         if revision >= storedRevision { return stored }
-        return try mapErrors { () throws(SQLiteError) in try rows.lastChange(upTo: revision, among: stored) }
+        return try rows.lastChange(upTo: revision, among: stored)
     }
 }

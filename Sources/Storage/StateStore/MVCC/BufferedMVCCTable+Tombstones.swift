@@ -15,7 +15,7 @@ extension BufferedMVCCTable {
     /// - Precondition: A read transaction is open, and the result is used only within it.
     func unflushedTombstones() throws(StorageError) -> [RangeTombstone] {
         guard hasTombstones else { return [] }
-        let stored = try mapErrors { () throws(SQLiteError) in try rows.lastChange() }
+        let stored = try rows.lastChange()
         return tombstones.filter { $0.first > stored }
     }
 
@@ -96,7 +96,7 @@ extension BufferedMVCCTable {
     /// `LargeDeletion.range`.
     private func bounds(of target: LargeDeletion.Target, _ buffered: [KeyBytes: Int64]) throws(StorageError) -> KeyRange {
         guard let lease = target.lease else { return target.range }
-        let keys = try mapErrors { () throws(SQLiteError) in try rows.outermostKeys(ofLease: lease) } + buffered.keys
+        let keys = try rows.outermostKeys(ofLease: lease) + buffered.keys
         guard let first = keys.min(), let last = keys.max() else { return target.range }
         return KeyRange(first.bytes, .before(last.bytes + [0]))
     }
@@ -139,9 +139,9 @@ extension BufferedMVCCTable {
             guard !unflushed.contains(where: { $0.target == .lease(id) }) else { return }
             var parts = unflushed.remainder(of: KeyRange([], .open))
             while let part = parts.popLast() {
-                let keys = try mapErrors { () throws(SQLiteError) in try rows.selectKeys(ofLease: id, in: part) }
+                let keys = try rows.selectKeys(ofLease: id, in: part)
                 defer { keys.reset() }
-                while try mapErrors({ () throws(SQLiteError) in try keys.step() }) {
+                while try keys.step() {
                     let key = KeyBytes(keys.bytes(0))
                     if let skipped = skippedRange(key.bytes) {
                         parts += KeyRange(key.bytes, part.end).subtracting(skipped)

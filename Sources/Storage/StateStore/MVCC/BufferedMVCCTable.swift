@@ -94,7 +94,7 @@ package final class BufferedMVCCTable: MVCCTable {
 
     private func value(of change: Int64) throws(StorageError) -> [UInt8] {
         if let change = bufferedChange(change) { return change.value }
-        return try mapErrors { () throws(SQLiteError) in try rows.value(of: change) }
+        return try rows.value(of: change)
     }
 
     /// The latest state of a key, from the cache or the database. A long stored value is not loaded.
@@ -119,11 +119,11 @@ package final class BufferedMVCCTable: MVCCTable {
     }
 
     private func readStoredKey(_ key: KeyBytes) throws(StorageError) -> CachedKey? {
-        if let cached = try mapErrors({ () throws(SQLiteError) in try rows.newest(key) }) {
+        if let cached = try rows.newest(key) {
             return cached.state.map { tombstones.hide($0, writtenBy: cached.change) } == true ? nil : cached
         }
         try existenceFilter.recordMiss { last, count throws(StorageError) in
-            try mapErrors { () throws(SQLiteError) in try rows.keys(after: last, count: count) }
+            try rows.keys(after: last, count: count)
         }
         return nil
     }

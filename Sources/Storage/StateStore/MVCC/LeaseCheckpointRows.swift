@@ -7,13 +7,13 @@ final class LeaseCheckpointRows {
     private let deleteDeadline: Statement
     private let saveClock: Statement
 
-    init(_ connection: Connection) throws(SQLiteError) {
+    init(_ connection: Connection) throws(StorageError) {
         putDeadline = try connection.prepare("INSERT OR REPLACE INTO lease_checkpoints VALUES (?, ?)")
         deleteDeadline = try connection.prepare("DELETE FROM lease_checkpoints WHERE lease = ?")
         saveClock = try connection.prepare("UPDATE state SET lease_clock = ?1 WHERE lease_clock < ?1")
     }
 
-    func write(_ change: LeaseCheckpoint) throws(SQLiteError) {
+    func write(_ change: LeaseCheckpoint) throws(StorageError) {
         for (lease, deadline) in change.deadlines.sorted(by: { $0.key < $1.key }) {
             let isReset = deadline == LeaseCheckpoint.reset
             let statement = isReset ? deleteDeadline : putDeadline

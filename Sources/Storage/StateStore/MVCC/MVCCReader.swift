@@ -18,7 +18,7 @@ final class MVCCReader {
     /// The last result of `lastChange(upTo:among:)`, which a scan needs for many of its keys.
     private var lastBound: (revision: Int64, change: Int64)?
 
-    init(_ connection: Connection) throws(SQLiteError) {
+    init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         selectNewest = try connection.prepare(
             "SELECT change, revision, created, version, lease, sum, value FROM newest WHERE key = ?")
@@ -41,7 +41,7 @@ final class MVCCReader {
     }
 
     /// The latest state of a live key, without its value if that is long.
-    func newest(_ key: KeyBytes) throws(SQLiteError) -> CachedKey? {
+    func newest(_ key: KeyBytes) throws(StorageError) -> CachedKey? {
         try selectNewest.bind(1, blob: key.bytes)
         defer { selectNewest.reset() }
         return try selectNewest.step() ? MVCCReader.cachedKey(selectNewest, 0, key: key.bytes) : nil
@@ -52,7 +52,7 @@ final class MVCCReader {
     private static let valueColumn = "CASE WHEN sum IS NULL THEN newest.value ELSE long.value END"
 
     /// As `newest`, without the value's sum, but with the value if the state is not later than `revision`.
-    func newest(_ key: KeyBytes, withValueUpTo revision: Int64) throws(SQLiteError) -> CachedKey? {
+    func newest(_ key: KeyBytes, withValueUpTo revision: Int64) throws(StorageError) -> CachedKey? {
         let row = selectState
         try row.bind(1, blob: key.bytes)
         try row.bind(2, revision)
@@ -80,7 +80,7 @@ final class MVCCReader {
     }
 
     /// Up to `count` live keys after `key`, in order.
-    func keys(after key: [UInt8], count: Int) throws(SQLiteError) -> [[UInt8]] {
+    func keys(after key: [UInt8], count: Int) throws(StorageError) -> [[UInt8]] {
         try selectKeysAfter.bind(1, blob: key)
         try selectKeysAfter.bind(2, Int64(count))
         defer { selectKeysAfter.reset() }
@@ -90,13 +90,13 @@ final class MVCCReader {
     }
 
     /// The change that deleted a key; nil if the key is live, never existed, or its deletion was compacted.
-    func deletion(of key: KeyBytes) throws(SQLiteError) -> Int64? {
+    func deletion(of key: KeyBytes) throws(StorageError) -> Int64? {
         try selectDeletion.bind(1, blob: key.bytes)
         defer { selectDeletion.reset() }
         return try selectDeletion.step() ? selectDeletion.integer(0) : nil
     }
 
-    func value(of change: Int64) throws(SQLiteError) -> [UInt8] {
+    func value(of change: Int64) throws(StorageError) -> [UInt8] {
         try selectValue.bind(1, change)
         defer { selectValue.reset() }
         guard try selectValue.step() else { throw missing(change) }
@@ -104,19 +104,19 @@ final class MVCCReader {
     }
 
     /// The corruption of a row that refers to a change that is not stored.
-    private func missing(_ change: Int64) -> SQLiteError { Self.missing(change, in: connection.path) }
+    private func missing(_ change: Int64) -> StorageError { Self.missing(change, in: connection.path) }
 
-    private static func missing(_ change: Int64, in file: String) -> SQLiteError {
-        SQLiteError(extendedCode: 11, message: "change \(change) is missing", file: file, sql: "table revisions")
+    private static func missing(_ change: Int64, in file: String) -> StorageError {
+        StorageError(extendedCode: 11, message: "change \(change) is missing", file: file, sql: "table revisions")
     }
 
     /// Reports corruption unless a link leads to a stored change, or is 0.
-    private func require(_ change: Int64) throws(SQLiteError) {
+    private func require(_ change: Int64) throws(StorageError) {
         if change > 0, try pointers(of: change) == nil { throw missing(change) }
     }
 
     /// Nil if the change is not stored: not flushed yet, or compacted.
-    func pointers(of change: Int64) throws(SQLiteError) -> (previous: Int64, jump: Int64, version: Int64)? {
+    func pointers(of change: Int64) throws(StorageError) -> (previous: Int64, jump: Int64, version: Int64)? {
         try selectPointers.bind(1, change)
         defer { selectPointers.reset() }
         return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1), selectPointers.integer(2)) : nil
@@ -125,7 +125,7 @@ final class MVCCReader {
     /// Follows a key's change chain from `newest` back to the last change at or before `bound`; 0 if there is none.
     ///
     /// - Precondition: No row that is visible at `bound` has been swept.
-    func change(from newest: Int64, upTo bound: Int64) throws(SQLiteError) -> Int64 {
+    func change(from newest: Int64, upTo bound: Int64) throws(StorageError) -> Int64 {
         var change = newest
         while change > bound {
             guard let pointers = try pointers(of: change) else { throw missing(change) }
@@ -137,7 +137,7 @@ final class MVCCReader {
     }
 
     /// The key's state after a change; nil for a deletion or a change that is not stored.
-    func state(after change: Int64, key: [UInt8], withValue: Bool) throws(SQLiteError) -> KeyValue? {
+    func state(after change: Int64, key: [UInt8], withValue: Bool) throws(StorageError) -> KeyValue? {
         try selectChange.bind(1, change)
         defer { selectChange.reset() }
         guard try selectChange.step(), selectChange.integer(2) != 0 else { return nil }
@@ -148,7 +148,7 @@ final class MVCCReader {
     }
 
     /// The state that an update or a deletion after the compaction revision replaced. Compaction keeps it, so its absence is corruption.
-    func replacedState(_ change: Int64, key: [UInt8]) throws(SQLiteError) -> KeyValue? {
+    func replacedState(_ change: Int64, key: [UInt8]) throws(StorageError) -> KeyValue? {
         let state = try state(after: change, key: key, withValue: true)
         if state == nil { try require(change) }
         return state
@@ -159,7 +159,7 @@ final class MVCCReader {
     /// Not `partitioningIndex`: compaction leaves gaps in the numbers, and each probe skips the gap that it lands in.
     ///
     /// - Parameter changes: The number of a stored change that ends `revision` or a later one.
-    func lastChange(upTo revision: Int64, among changes: Int64) throws(SQLiteError) -> Int64 {
+    func lastChange(upTo revision: Int64, among changes: Int64) throws(StorageError) -> Int64 {
         if let lastBound, lastBound.revision == revision { return lastBound.change }
         // The revision is no lower bound: a store imported from etcd has fewer changes than revisions.
         var (low, high) = (Int64(0), changes)
@@ -176,10 +176,10 @@ final class MVCCReader {
     }
 
     /// The number of the last flushed change.
-    func lastChange() throws(SQLiteError) -> Int64 { try counters().change }
+    func lastChange() throws(StorageError) -> Int64 { try counters().change }
 
     /// Without the skipped revisions.
-    func counters() throws(SQLiteError) -> MVCCCounters {
+    func counters() throws(StorageError) -> MVCCCounters {
         defer { selectCounters.reset() }
         guard try selectCounters.step() else { return MVCCCounters() }
         return MVCCCounters(
@@ -189,7 +189,7 @@ final class MVCCReader {
     private var leaseKeyStatements: [Bool: Statement] = [:]
 
     /// A statement whose rows are the keys of a lease, in order. The caller resets it.
-    func selectKeys(ofLease id: Int64, in range: KeyRange) throws(SQLiteError) -> Statement {
+    func selectKeys(ofLease id: Int64, in range: KeyRange) throws(StorageError) -> Statement {
         let statement = try statement(&leaseKeyStatements, range) {
             "SELECT key FROM \(MVCCReader.rowsOfLease) AND \($0) ORDER BY key"
         }
@@ -198,7 +198,7 @@ final class MVCCReader {
     }
 
     /// The keys of a lease in order; nil if there is no such lease.
-    func keys(ofLease id: Int64) throws(SQLiteError) -> [[UInt8]]? {
+    func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]]? {
         let lease = try connection.prepare("SELECT 1 FROM leases WHERE id = ?")
         defer { lease.reset() }
         try lease.bind(1, id)
@@ -212,7 +212,7 @@ final class MVCCReader {
     private static let rowsOfLease = "newest INDEXED BY newest_lease WHERE lease = ?3 AND lease <> 0"
 
     /// The first and the last key of a lease, if it has any.
-    func outermostKeys(ofLease id: Int64) throws(SQLiteError) -> [KeyBytes] {
+    func outermostKeys(ofLease id: Int64) throws(StorageError) -> [KeyBytes] {
         var keys: [KeyBytes] = []
         for order in ["ASC", "DESC"] {
             let row = try connection.prepare("SELECT key FROM \(MVCCReader.rowsOfLease) ORDER BY key \(order) LIMIT 1")
@@ -223,7 +223,7 @@ final class MVCCReader {
         return keys
     }
 
-    func leases() throws(SQLiteError) -> [Int64: Int64] {
+    func leases() throws(StorageError) -> [Int64: Int64] {
         let rows = try connection.prepare("SELECT id, ttl FROM leases")
         var leases: [Int64: Int64] = [:]
         while try rows.step() { leases[rows.integer(0)] = rows.integer(1) }
@@ -255,7 +255,7 @@ final class MVCCReader {
         }
 
         /// The next key, with its value if requested.
-        func next() throws(SQLiteError) -> Row? {
+        func next() throws(StorageError) -> Row? {
             guard try rows.step() else { return nil }
             let (change, version) = (rows.integer(1), rows.integer(4))
             if withValues, version != 0, rows.isNull(6) { throw MVCCReader.missing(change, in: file) }
@@ -273,7 +273,7 @@ final class MVCCReader {
         fileprivate let rows: Statement
 
         /// The next key, without its value if that is long.
-        func next() throws(SQLiteError) -> CachedKey? {
+        func next() throws(StorageError) -> CachedKey? {
             try rows.step() ? MVCCReader.cachedKey(rows, 1, key: rows.bytes(0)) : nil
         }
 
@@ -281,7 +281,7 @@ final class MVCCReader {
     }
 
     /// - Parameter lease: Selects only its keys.
-    func makeLiveKeyCursor(_ range: KeyRange, lease: Int64?) throws(SQLiteError) -> LiveKeyCursor {
+    func makeLiveKeyCursor(_ range: KeyRange, lease: Int64?) throws(StorageError) -> LiveKeyCursor {
         var uncached: [Bool: Statement] = [:]
         let source = lease == nil ? "newest WHERE" : MVCCReader.rowsOfLease + " AND"
         let rows = try statement(&uncached, range) {
@@ -301,7 +301,7 @@ final class MVCCReader {
     private var cursorStatements: [CursorKind: Statement] = [:]
 
     /// - Parameter withDeleted: Whether to include keys whose deletion is not compacted yet.
-    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false) throws(SQLiteError)
+    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false) throws(StorageError)
         -> RowCursor
     {
         let end = range.upperBound
@@ -332,14 +332,14 @@ final class MVCCReader {
     private var offsetStatements: [Bool: Statement] = [:]
 
     /// The number of live keys in a range.
-    func count(_ range: KeyRange) throws(SQLiteError) -> Int64 {
+    func count(_ range: KeyRange) throws(StorageError) -> Int64 {
         let row = try statement(&countStatements, range) { "SELECT count(*) FROM newest WHERE \($0)" }
         defer { row.reset() }
         return try row.step() ? row.integer(0) : 0
     }
 
     /// The key at a zero-based offset in the range; nil if the range has fewer keys.
-    func key(atOffset count: Int64, in range: KeyRange) throws(SQLiteError) -> [UInt8]? {
+    func key(atOffset count: Int64, in range: KeyRange) throws(StorageError) -> [UInt8]? {
         let statement = try statement(&offsetStatements, range) {
             "SELECT key FROM newest WHERE \($0) ORDER BY key LIMIT 1 OFFSET ?3"
         }
@@ -349,7 +349,7 @@ final class MVCCReader {
     }
 
     /// A statement bound to `range`. It is prepared once for bounded ranges and once for open-ended ones.
-    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String) throws(SQLiteError)
+    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String) throws(StorageError)
         -> Statement
     {
         let (condition, end) = MVCCReader.condition(range)
@@ -380,8 +380,8 @@ final class MVCCReader {
     ///
     /// - Parameter compacted: Only compaction leaves gaps in the numbers, so a gap after a later revision is corruption.
     func changes(
-        from first: Int64, compacted: Int64 = .max, _ body: (Row, () -> KeyValue) throws(SQLiteError) -> Bool
-    ) throws(SQLiteError) {
+        from first: Int64, compacted: Int64 = .max, _ body: (Row, () -> KeyValue) throws(StorageError) -> Bool
+    ) throws(StorageError) {
         func successor(_ row: Statement) -> Int64? { row.integer(1) > compacted ? row.integer(0) &+ 1 : nil }
         try selectLastUpTo.bind(1, first - 1)
         var expected = try selectLastUpTo.step() ? successor(selectLastUpTo) : nil

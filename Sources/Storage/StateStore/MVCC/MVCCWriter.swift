@@ -25,7 +25,7 @@ final class MVCCWriter {
     /// Whether the `deleted` table had any row when this flush began.
     private var hasDeleted = true
 
-    init(_ connection: Connection) throws(SQLiteError) {
+    init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         insert = try RowInserter(connection, into: "revisions", columns: 12)
         selectPointers = try connection.prepare("SELECT depth, jump FROM revisions WHERE change = ?")
@@ -49,7 +49,7 @@ final class MVCCWriter {
 
     // MARK: Flushing
 
-    func write(_ buffer: MVCCWriteBuffer) throws(SQLiteError) {
+    func write(_ buffer: MVCCWriteBuffer) throws(StorageError) {
         var (offset, number) = (0, buffer.first)
         for tombstone in buffer.tombstones {
             try write(Array(buffer.changes[offset..<tombstone.offset]), from: number)
@@ -71,7 +71,7 @@ final class MVCCWriter {
     ///
     /// Continuing a key's jump pointers would read its last change, a random page for each key. They start again instead, so a search
     /// passes such a deletion by its `previous` pointer.
-    private func write(_ tombstone: RangeTombstone) throws(SQLiteError) {
+    private func write(_ tombstone: RangeTombstone) throws(StorageError) {
         var (rest, number) = (tombstone.target.range, tombstone.first)
         while true {
             var (changes, remaining) = ([MVCCChange](), RangeLimit(keys: 4096, bytes: 1 << 20))
@@ -89,13 +89,13 @@ final class MVCCWriter {
     }
 
     /// Writes consecutive changes, and leaves no row bound but not inserted.
-    private func write(_ changes: [MVCCChange], from first: Int64, restartsJumps: Bool = false) throws(SQLiteError) {
+    private func write(_ changes: [MVCCChange], from first: Int64, restartsJumps: Bool = false) throws(StorageError) {
         hasDeleted = try selectAnyDeleted.step()
         selectAnyDeleted.reset()
         bufferPointers = []
         bufferStart = first
         // All lookups come first. The history has just read the same pages, and new rows would evict them from the cache.
-        let previous = try changes.map { change throws(SQLiteError) in try link(change, restartsJumps: restartsJumps) }
+        let previous = try changes.map { change throws(StorageError) in try link(change, restartsJumps: restartsJumps) }
         insert.expect(changes.count)
         for index in changes.indices {
             try write(changes[index], first + Int64(index), previous: previous[index], bufferPointers[index])
@@ -117,7 +117,7 @@ final class MVCCWriter {
     }
 
     /// Continues the chain of the change's key in `bufferPointers`. Returns the number of the key's previous change.
-    private func link(_ change: MVCCChange, restartsJumps: Bool) throws(SQLiteError) -> Int64 {
+    private func link(_ change: MVCCChange, restartsJumps: Bool) throws(StorageError) -> Int64 {
         var previous = change.previous
         // The key is created; if it existed earlier, its chain continues from its deletion. An imported key (`StateImport`) may
         // start at any version.
@@ -133,7 +133,7 @@ final class MVCCWriter {
     }
 
     private func write(_ change: MVCCChange, _ number: Int64, previous: Int64, _ pointers: (depth: Int64, jump: Int64))
-        throws(SQLiteError)
+        throws(StorageError)
     {
         let (row, before) = insert.next()
         try row.bind(before + 1, number)
@@ -151,7 +151,7 @@ final class MVCCWriter {
         try insert.insert()
     }
 
-    private func put(_ change: MVCCChange, _ number: Int64, by inserter: RowInserter) throws(SQLiteError) {
+    private func put(_ change: MVCCChange, _ number: Int64, by inserter: RowInserter) throws(StorageError) {
         let isLong = ValueLog.isLong(change.value)
         let (row, before) = inserter.next()
         try row.bind(before + 1, blob: change.key.bytes)
@@ -165,7 +165,7 @@ final class MVCCWriter {
         try inserter.insert()
     }
 
-    private func putDeletion(of key: KeyBytes, _ number: Int64) throws(SQLiteError) {
+    private func putDeletion(of key: KeyBytes, _ number: Int64) throws(StorageError) {
         try delete.bind(1, blob: key.bytes)
         try delete.run()
         try insertDeleted.bind(1, blob: key.bytes)
@@ -173,7 +173,7 @@ final class MVCCWriter {
         try insertDeleted.run()
     }
 
-    private func deletion(of key: KeyBytes) throws(SQLiteError) -> Int64 {
+    private func deletion(of key: KeyBytes) throws(StorageError) -> Int64 {
         guard hasDeleted else { return 0 }
         try selectDeletion.bind(1, blob: key.bytes)
         defer { selectDeletion.reset() }
@@ -182,14 +182,14 @@ final class MVCCWriter {
 
     /// The depth and jump pointer of the change that follows `previous`. If the two preceding jumps are equally long, the new one
     /// spans both (Myers, An applicative random-access stack, 1983). The chain ends where it was compacted.
-    private func pointers(after previous: Int64) throws(SQLiteError) -> (depth: Int64, jump: Int64) {
+    private func pointers(after previous: Int64) throws(StorageError) -> (depth: Int64, jump: Int64) {
         guard previous != 0, let before = try pointers(of: previous) else { return (1, 0) }
         let depth = before.depth + 1
         if MVCCWriter.jumpDepth(depth) == before.depth { return (depth, previous) }
         return (depth, before.jump == 0 ? 0 : try pointers(of: before.jump)?.jump ?? 0)
     }
 
-    private func pointers(of change: Int64) throws(SQLiteError) -> (depth: Int64, jump: Int64)? {
+    private func pointers(of change: Int64) throws(StorageError) -> (depth: Int64, jump: Int64)? {
         if change >= bufferStart, change - bufferStart < bufferPointers.count { return bufferPointers[Int(change - bufferStart)] }
         try selectPointers.bind(1, change)
         defer { selectPointers.reset() }

@@ -82,11 +82,9 @@ extension MVCCWriteBuffer {
             }
         }
         for part in earlier.remainder(of: tombstone.target.range) {
-            let rows = try mapErrors { () throws(SQLiteError) in
-                try stored.mvcc.makeLiveKeyCursor(part, lease: tombstone.target.lease)
-            }
+            let rows = try stored.mvcc.makeLiveKeyCursor(part, lease: tombstone.target.lease)
             defer { rows.stop() }
-            while let cached = try mapErrors({ () throws(SQLiteError) in try rows.next() }), let state = cached.state {
+            while let cached = try rows.next(), let state = cached.state {
                 let key = KeyBytes(state.key)
                 if changed.last(of: key, at: before) != nil || earlier.hide(state, writtenBy: cached.change) { continue }
                 try visitBuffered(before: key)
@@ -110,7 +108,7 @@ extension MVCCWriteBuffer {
                     valueSum: cached.valueSum)
             }
             // Before the history records a wrong hash.
-            try mapErrors { () throws(SQLiteError) in try tombstones[index].require(count: count, in: stored.connection) }
+            try tombstones[index].require(count: count, in: stored.connection)
         }
         return hash
     }
@@ -118,9 +116,9 @@ extension MVCCWriteBuffer {
 
 extension RangeTombstone {
     /// Reports corruption unless the database has as many keys as were counted when the deletion was applied.
-    func require(count: Int64, in connection: Connection) throws(SQLiteError) {
+    func require(count: Int64, in connection: Connection) throws(StorageError) {
         guard count != deletion.count else { return }
-        throw SQLiteError(
+        throw StorageError(
             extendedCode: 11, message: "revision \(deletion.revision) deleted \(deletion.count) keys, but \(count) were found",
             file: connection.path, sql: "table newest")
     }

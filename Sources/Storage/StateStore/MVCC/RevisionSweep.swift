@@ -36,7 +36,7 @@ struct RevisionSweep {
     private static var rowsPerRound: Int { FileSystem.simulated == nil ? 1 << 18 : 24 }
     private static let rowsPerBatch = 16
 
-    init(_ connection: Connection) throws(SQLiteError) {
+    init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         selectChanges = try connection.prepare(
             "SELECT change, revision, version, previous FROM revisions WHERE change > ? ORDER BY change")
@@ -50,7 +50,7 @@ struct RevisionSweep {
     /// Scans and deletes up to `maxRows` each, within the caller's transaction.
     ///
     /// - Parameter shouldStop: Is asked after every few rows.
-    mutating func step(upTo compacted: Int64, maxRows: Int, shouldStop: () -> Bool) throws(SQLiteError) {
+    mutating func step(upTo compacted: Int64, maxRows: Int, shouldStop: () -> Bool) throws(StorageError) {
         var round =
             round.take().flatMap { $0.compacted <= compacted ? $0 : nil }
             ?? Round(compacted: compacted, scanned: change, passed: change)
@@ -64,7 +64,7 @@ struct RevisionSweep {
         self.round = round
     }
 
-    private func scan(_ round: inout Round, maxRows: Int, _ shouldStop: () -> Bool) throws(SQLiteError) {
+    private func scan(_ round: inout Round, maxRows: Int, _ shouldStop: () -> Bool) throws(StorageError) {
         try selectChanges.bind(1, round.scanned)
         defer { selectChanges.reset() }
         var count = 0
@@ -84,7 +84,7 @@ struct RevisionSweep {
         round.isDeleting = true
     }
 
-    private mutating func delete(_ rows: inout ArraySlice<Int64>, maxRows: Int, _ shouldStop: () -> Bool) throws(SQLiteError) {
+    private mutating func delete(_ rows: inout ArraySlice<Int64>, maxRows: Int, _ shouldStop: () -> Bool) throws(StorageError) {
         for count in 1...maxRows {
             guard let row = rows.popLast() else { return }
             for statement in [deleteTombstone, deleteChange] {

@@ -15,12 +15,12 @@ package struct StoredLeases: Sendable {
     init() {}
 
     /// Reads both tables once, in order. Call it within a read transaction.
-    init(_ connection: Connection) throws(SQLiteError) {
+    init(_ connection: Connection) throws(StorageError) {
         table = LeaseTable(clock: try connection.integer("SELECT lease_clock FROM state") ?? 0)
         let deadlines = try connection.prepare("SELECT lease, deadline FROM lease_checkpoints ORDER BY lease")
         var sum: UInt64 = 0
         // A row without a lease counts too, so that the checksum shows it.
-        func nextDeadline() throws(SQLiteError) -> (id: Int64, deadline: Int64)? {
+        func nextDeadline() throws(StorageError) -> (id: Int64, deadline: Int64)? {
             guard try deadlines.step() else { return nil }
             let row = (deadlines.integer(0), deadlines.integer(1))
             sum &+= Self.sum(row.0, row.1) << 32

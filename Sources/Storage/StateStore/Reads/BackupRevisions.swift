@@ -20,17 +20,17 @@ package struct BackupRevisions {
         let rows = reader.mvcc
         self.rows = rows
         access = try reader.access()
-        hasV2Keys = try mapErrors { () throws(SQLiteError) in
+        do {
             let connection = try Connection(path, as: .immutable)
             defer { connection.close() }
             var isFound = false
             try connection.forEachRow("SELECT 1 FROM nodes LIMIT 1") { _ in isFound = true }
-            return isFound
+            hasV2Keys = isFound
         }
         let revisions = try reader.state().revisions
         // etcd can represent skipped revisions only as compacted ones.
         (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))
-        leases = try mapErrors { () throws(SQLiteError) in try rows.leases() }.map { ($0.key, $0.value) }
+        leases = try rows.leases().map { ($0.key, $0.value) }
     }
 
     /// Visits the keys of an uncompacted revision in order.
@@ -40,7 +40,7 @@ package struct BackupRevisions {
                 active: SharedChanges(), storedRevision: latestRevision, latestRevision: latestRevision,
                 pageCounts: PageCountCache())
         )
-        let view = MergedView(empty, rows, stored: try mapErrors { () throws(SQLiteError) in try rows.counters() })
+        let view = MergedView(empty, rows, stored: try rows.counters())
         _ = try view.scan(KeySelection(.v3, prefix: []).range, at: revision, isDescending: false, withValues: true) {
             body(KeyValue(copying: $0))
             return true
@@ -51,11 +51,9 @@ package struct BackupRevisions {
     package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError)
     {
         var failure: StorageError?
-        try mapErrors { () throws(SQLiteError) in
-            try rows.changes(from: 0) { row, state in
-                do throws(StorageError) { try body(state(), row.version == 0) } catch { failure = error }
-                return failure == nil
-            }
+        try rows.changes(from: 0) { row, state in
+            do throws(StorageError) { try body(state(), row.version == 0) } catch { failure = error }
+            return failure == nil
         }
         if let failure { throw failure }
     }

@@ -37,16 +37,14 @@ final class MergedView: MVCCView {
 
     func state(of key: KeyBytes, at point: ReadPoint, withValue: Bool) throws(StorageError) -> KeyValue? {
         if let buffered = buffers.lookUp(key, at: point) { return buffered.state?.with(value: withValue) }
-        return try mapErrors { () throws(SQLiteError) in
-            let found = try rows.newest(key, withValueUpTo: withValue ? point.revision : 0)
-            let row = found ?? CachedKey(state: nil, change: MVCCChange.unknown)
-            return try state(of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
-        }
+        let found = try rows.newest(key, withValueUpTo: withValue ? point.revision : 0)
+        let row = found ?? CachedKey(state: nil, change: MVCCChange.unknown)
+        return try state(of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
     }
 
     /// The state of a key without a visible buffered change, given its latest `row`.
     private func state(of key: KeyBytes, _ row: CachedKey, at point: ReadPoint, _ unflushed: [RangeTombstone], withValue: Bool)
-        throws(SQLiteError) -> KeyValue?
+        throws(StorageError) -> KeyValue?
     {
         if let state = row.state, state.modified <= point.revision {
             return unflushed.hide(state, writtenBy: row.change) ? nil : state.with(value: withValue)
@@ -101,9 +99,7 @@ final class MergedView: MVCCView {
             if let change {
                 found = buffers.state(after: change, at: point)?.with(value: withValues)
             } else if let row {
-                do { found = try state(of: key, row, at: point, unflushed, withValue: withValues) } catch {
-                    throw StorageError(error)
-                }
+                found = try state(of: key, row, at: point, unflushed, withValue: withValues)
             }
             let wantsMore = try found?.withBorrowed(body) ?? true
             return key.bytes.withUnsafeBytes { goesOn(after: $0, wantsMore) }
@@ -111,15 +107,10 @@ final class MergedView: MVCCView {
         // The rows of deleted ranges are not scanned.
         let parts = unflushed.remainder(of: range)
         for part in isDescending ? parts.reversed() : parts {
-            let cursor = try mapErrors { () throws(SQLiteError) in
-                try rows.makeCursor(
-                    part, withValues: withValues, withDeleted: stored.current > point.revision, isDescending: isDescending)
-            }
+            let cursor = try rows.makeCursor(
+                part, withValues: withValues, withDeleted: stored.current > point.revision, isDescending: isDescending)
             defer { cursor.stop() }
-            func nextRow() throws(StorageError) -> MVCCReader.RowCursor.Row? {
-                do { return try cursor.next() } catch { throw StorageError(error) }
-            }
-            while let row = try nextRow() {
+            while let row = try cursor.next() {
                 let state = row.state
                 while orderOfChange(to: state.key) < 0, let key = buffered { guard try visit(key, nil) else { return rest } }
                 // Most rows are the state themselves, and need no copy.
@@ -141,9 +132,9 @@ final class MergedView: MVCCView {
         let point = ReadPoint(revision: revision ?? .max)
         if let known = buffers.indexedCount(of: range, at: point.revision) { return known }
         if buffers.hasTombstone(in: range, after: stored.current, at: point) { return try countByMerging(range, at: point) }
-        let next = try mapErrors { () throws(SQLiteError) in try rows.key(atOffset: RangeCountIndex.keysPerBucket, in: range) }
+        let next = try rows.key(atOffset: RangeCountIndex.keysPerBucket, in: range)
         let (bucket, rest) = next.map { (KeyRange(range.start, .before($0)), [KeyRange($0, range.end)]) } ?? (range, [])
-        let keys = try next != nil ? RangeCountIndex.keysPerBucket : mapErrors { () throws(SQLiteError) in try rows.count(range) }
+        let keys = try next != nil ? RangeCountIndex.keysPerBucket : try rows.count(range)
         counts.add(BucketCounts.Bucket(range: bucket, keys: keys, storedRevision: stored.current))
         guard stored.current > point.revision else {
             return (keys + buffers.addedKeys(in: bucket, after: stored.current, at: point), rest)

@@ -26,11 +26,11 @@ extension RevisionReader {
 
     /// Loads the first keys of a range, without their long values.
     package func prefetch(_ count: Int, keysOf range: KeyRange) throws(StorageError) {
-        try prefetch { (rows) throws(SQLiteError) in _ = try rows.key(atOffset: Int64(count), in: range) }
+        try prefetch { (rows) throws(StorageError) in _ = try rows.key(atOffset: Int64(count), in: range) }
     }
 
     private func prefetch(_ key: KeyBytes) throws(StorageError) {
-        try prefetch { (rows) throws(SQLiteError) in
+        try prefetch { (rows) throws(StorageError) in
             guard let latest = try rows.newest(key), let state = latest.state else {
                 _ = try rows.deletion(of: key)
                 return

@@ -56,7 +56,7 @@ package final class RevisionReader {
         if let transaction, transaction.revision >= revision, !isTransactionOld { return transaction }
         try endRead()
         try reader.beginRead()
-        let stored = try mapErrors { () throws(SQLiteError) in try rows.counters() }
+        let stored = try rows.counters()
         guard stored.current >= revision else {
             throw .corrupted(
                 file: reader.connection.path, location: "table state",
@@ -93,7 +93,7 @@ package final class RevisionReader {
     package func flushedKeys(ofLease id: Int64) throws(StorageError) -> [[UInt8]]? {
         try endRead()
         _ = try begin(reaching: 0)
-        return try mapErrors { () throws(SQLiteError) in try rows.keys(ofLease: id) }
+        return try rows.keys(ofLease: id)
     }
 
     // MARK: History
@@ -103,21 +103,19 @@ package final class RevisionReader {
         let transaction = try begin(reaching: request.last)
         guard let request = request.limited(by: transaction.compacted, isRetained) else { return ([], request.first, nil) }
         var scan = BufferedMVCCTable.HistoryCollector(request)
-        try mapErrors { () throws(SQLiteError) in
-            let first =
-                if let cursor = request.cursor { cursor.change } else {
-                    try rows.lastChange(upTo: request.first - 1, among: transaction.change) + 1
-                }
-            try scan.read(rows, from: first, upTo: transaction.change) { isTransactionOld }
-        }
+        let first =
+            if let cursor = request.cursor { cursor.change } else {
+                try rows.lastChange(upTo: request.first - 1, among: transaction.change) + 1
+            }
+        try scan.read(rows, from: first, upTo: transaction.change) { isTransactionOld }
         return (scan.events, scan.next ?? request.last + 1, scan.rest)
     }
 
     // MARK: Prefetching
 
     /// Reads and discards rows, so that the kernel has their pages when another thread needs them.
-    func prefetch(_ body: (MVCCReader) throws(SQLiteError) -> Void) throws(StorageError) {
+    func prefetch(_ body: (MVCCReader) throws(StorageError) -> Void) throws(StorageError) {
         _ = try begin(reaching: 0)
-        try mapErrors { () throws(SQLiteError) in try body(rows) }
+        try body(rows)
     }
 }

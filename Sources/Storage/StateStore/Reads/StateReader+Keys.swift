@@ -30,19 +30,17 @@ extension StateReader {
     package func keys(of selection: KeySelection, withValues: Bool, limit: PageLimit) throws(StorageError) -> KeyPage {
         var page = KeyPage()
         if selection.range.isEmpty { return page }
-        try mapErrors { () throws(SQLiteError) in
-            switch selection.space {
-            case .v2:
-                let offset = try connection.integer("SELECT ttl_clock_offset FROM state") ?? 0
-                let cursor = try PathCursor(self, from: selection.range.start)
-                while let (path, node) = try cursor.next(), selection.range.contains(path) {
-                    if selection.contains(path), !page.add(path, KeyState(node).with(ttlClockOffset: offset), limit) { return }
-                }
-            case .v3:
-                let cursor = try mvcc.makeCursor(selection.range, withValues: withValues, withDeleted: false)
-                defer { cursor.stop() }
-                while let state = try cursor.next()?.known.state, page.add(state.key, KeyState(state), limit) {}
+        switch selection.space {
+        case .v2:
+            let offset = try connection.integer("SELECT ttl_clock_offset FROM state") ?? 0
+            let cursor = try PathCursor(self, from: selection.range.start)
+            while let (path, node) = try cursor.next(), selection.range.contains(path) {
+                if selection.contains(path), !page.add(path, KeyState(node).with(ttlClockOffset: offset), limit) { break }
             }
+        case .v3:
+            let cursor = try mvcc.makeCursor(selection.range, withValues: withValues, withDeleted: false)
+            defer { cursor.stop() }
+            while let state = try cursor.next()?.known.state, page.add(state.key, KeyState(state), limit) {}
         }
         return page
     }
@@ -61,7 +59,7 @@ private final class PathCursor {
     /// The next child of each of those directories.
     private var heads: [Head] = []
 
-    init(_ reader: StateReader, from start: [UInt8]) throws(SQLiteError) {
+    init(_ reader: StateReader, from start: [UInt8]) throws(StorageError) {
         self.reader = reader
         selectChild = try reader.connection.prepare(
             "SELECT \(reader.nodeColumns), name FROM nodes WHERE parent = ? AND name >= ? ORDER BY name LIMIT 1")
@@ -72,7 +70,7 @@ private final class PathCursor {
         }
     }
 
-    func next() throws(SQLiteError) -> (path: [UInt8], node: TreeNode)? {
+    func next() throws(StorageError) -> (path: [UInt8], node: TreeNode)? {
         guard let first = heads.indices.min(by: { heads[$0].path.compareBytes(to: heads[$1].path) < 0 }) else { return nil }
         let head = heads.remove(at: first)
         try enter(head.directory, from: head.path[(head.directory.count + 1)...] + [0])
@@ -80,7 +78,7 @@ private final class PathCursor {
         return (head.path, head.node)
     }
 
-    private func enter(_ directory: [UInt8], from name: [UInt8]) throws(SQLiteError) {
+    private func enter(_ directory: [UInt8], from name: [UInt8]) throws(StorageError) {
         try selectChild.bind(1, text: directory)
         try selectChild.bind(2, text: name)
         defer { selectChild.reset() }
@@ -88,7 +86,7 @@ private final class PathCursor {
         let found = selectChild.bytes(StateReader.nodeColumnCount)
         // A corrupt B-tree could otherwise make the cursor go round in circles.
         guard found.compareBytes(to: name) >= 0 else {
-            throw SQLiteError(
+            throw StorageError(
                 extendedCode: 11, message: "rows are out of order", file: reader.connection.path, sql: "table nodes")
         }
         heads.append((directory, directory + [Self.slash] + found, try reader.node(selectChild, 0)))

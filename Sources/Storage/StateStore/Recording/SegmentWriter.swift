@@ -59,20 +59,18 @@ package final class SegmentWriter {
     package init(_ path: String, identity: Identity, start: StateMark, format: Int, hasLargePages: Bool = false)
         throws(StorageError)
     {
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .segmentWriter) }
+        let connection = try Connection(path, as: .segmentWriter)
         (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
         (self.format, self.hasLargePages) = (format, hasLargePages)
         if hasLargePages {
-            try mapErrors { () throws(SQLiteError) in
-                try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
-            }
+            try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
         }
-        do { _ = try Migrator.migrate(connection, Schema.history, upTo: format) } catch { throw StorageError(error) }
+        _ = try Migrator.migrate(connection, Schema.history, upTo: format)
         func prepare(_ sql: String) throws(StorageError) -> Statement {
-            try mapErrors { () throws(SQLiteError) in try connection.prepare(sql) }
+            try connection.prepare(sql)
         }
-        insertEntry = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "log", columns: 17) }
-        insertChange = try mapErrors { () throws(SQLiteError) in try RowInserter(connection, into: "changes", columns: 20) }
+        insertEntry = try RowInserter(connection, into: "log", columns: 17)
+        insertChange = try RowInserter(connection, into: "changes", columns: 20)
         insertState = try prepare("INSERT INTO states VALUES (?, ?, ?, ?, ?, ?)")
         updateHeader = try prepare(
             """
@@ -87,7 +85,7 @@ package final class SegmentWriter {
 
     /// Indexes a segment whose path is `:memory:`, and hands it over for reading.
     package func finishInMemory() throws(StorageError) -> Connection {
-        if !hasKeyIndex { try mapErrors { () throws(SQLiteError) in try connection.execute(SegmentWriter.keyIndexSQL) } }
+        if !hasKeyIndex { try connection.execute(SegmentWriter.keyIndexSQL) }
         return connection
     }
 
@@ -102,21 +100,19 @@ package final class SegmentWriter {
         allowance = maxBytes
         unsuitedFlushes = Self.needsLargePages(buffer) == hasLargePages ? 0 : unsuitedFlushes + 1
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
-        try mapErrors { () throws(SQLiteError) in try connection.execute("BEGIN EXCLUSIVE") }
+        try connection.execute("BEGIN EXCLUSIVE")
         defer { connection.rollBack() }
         let times = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
-        try mapErrors { () throws(SQLiteError) in
-            if bytes == 0 { try put(end) }
-            try put(newEnd)
-            try updateHeader.bind(1, Int64(buffer.timeline ?? timeline))
-            try updateHeader.bind(2, times.latest)
-            try updateHeader.bind(3, times.earliest)
-            try updateHeader.bind(4, times.steps)
-            try updateHeader.bind(5, buffer.state.clockSteps)
-            try updateHeader.run()
-            Failpoint.hit("history.before-commit")
-            try connection.execute("COMMIT")
-        }
+        if bytes == 0 { try put(end) }
+        try put(newEnd)
+        try updateHeader.bind(1, Int64(buffer.timeline ?? timeline))
+        try updateHeader.bind(2, times.latest)
+        try updateHeader.bind(3, times.earliest)
+        try updateHeader.bind(4, times.steps)
+        try updateHeader.bind(5, buffer.state.clockSteps)
+        try updateHeader.run()
+        Failpoint.hit("history.before-commit")
+        try connection.execute("COMMIT")
         (end, timeline, bytes) = (newEnd, buffer.timeline ?? timeline, max(1, FileOperations.size(path) ?? 0))
     }
 
@@ -161,7 +157,7 @@ package final class SegmentWriter {
             }
             try putTombstones(before: entry.changesEnd, of: entry)
             try spend(entry.entry.payload.size)
-            try mapErrors { () throws(SQLiteError) in try put(entry) }
+            try put(entry)
             (nodesStart, changesStart) = (entry.nodesEnd, entry.changesEnd)
             times.add(entry.entry.payload)
         }
@@ -172,7 +168,7 @@ package final class SegmentWriter {
     /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order.
     private func prepareForLargeDeletion() throws(StorageError) {
         guard !hasKeyIndex else { return }
-        try mapErrors { () throws(SQLiteError) in try connection.execute(SegmentWriter.keyIndexSQL) }
+        try connection.execute(SegmentWriter.keyIndexSQL)
         hasKeyIndex = true
     }
 
@@ -209,10 +205,10 @@ package final class SegmentWriter {
     {
         var before: SegmentValues.Version?
         if !change.isNew {
-            let previous = try mapErrors { () throws(SQLiteError) -> KeyValue? in
-                if let buffered = buffer[change.previous] { return buffered.state }
-                return try stored.mvcc.state(after: change.previous, key: change.key.bytes, withValue: true)
-            }
+            let previous: KeyValue? =
+                if let buffered = buffer[change.previous] { buffered.state } else {
+                    try stored.mvcc.state(after: change.previous, key: change.key.bytes, withValue: true)
+                }
             guard let previous else {
                 throw .corrupted(
                     file: stored.connection.path, location: "table revisions", reason: "change \(change.previous) is missing")
@@ -234,27 +230,25 @@ package final class SegmentWriter {
         let (previous, value) = values.place(
             before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
         try spend(64 + key.count + (value?.bytes?.count ?? 0) + (previous?.bytes?.count ?? 0))
-        try mapErrors { () throws(SQLiteError) in
-            let (row, first) = insertChange.next()
-            try row.bind(first + 1, changeCount)
-            try row.bind(first + 2, Int64(clamping: entry.entry.index.value))
-            try row.bind(first + 3, Int64(space.rawValue))
-            try row.bind(first + 4, blob: key)
-            try row.bind(first + 5, Int64(action.rawValue))
-            try row.bind(first + 6, revision)
-            try bind(after?.state, of: space, to: row, from: first + 7)
-            try bind(before?.state, of: space, to: row, from: first + 11)
-            try row.bind(first + 15, value?.change)
-            try row.bind(first + 16, previous?.change)
-            try row.bind(first + 17, value?.range.map { Int64($0.lowerBound + 1) })
-            try row.bind(first + 18, value?.range.map { Int64($0.count) })
-            if let bytes = value?.bytes { try row.bind(first + 19, blob: bytes) } else { try row.bindNull(first + 19) }
-            if let bytes = previous?.bytes { try row.bind(first + 20, blob: bytes) } else { try row.bindNull(first + 20) }
-            try insertChange.insert()
-        }
+        let (row, first) = insertChange.next()
+        try row.bind(first + 1, changeCount)
+        try row.bind(first + 2, Int64(clamping: entry.entry.index.value))
+        try row.bind(first + 3, Int64(space.rawValue))
+        try row.bind(first + 4, blob: key)
+        try row.bind(first + 5, Int64(action.rawValue))
+        try row.bind(first + 6, revision)
+        try bind(after?.state, of: space, to: row, from: first + 7)
+        try bind(before?.state, of: space, to: row, from: first + 11)
+        try row.bind(first + 15, value?.change)
+        try row.bind(first + 16, previous?.change)
+        try row.bind(first + 17, value?.range.map { Int64($0.lowerBound + 1) })
+        try row.bind(first + 18, value?.range.map { Int64($0.count) })
+        if let bytes = value?.bytes { try row.bind(first + 19, blob: bytes) } else { try row.bindNull(first + 19) }
+        if let bytes = previous?.bytes { try row.bind(first + 20, blob: bytes) } else { try row.bindNull(first + 20) }
+        try insertChange.insert()
     }
 
-    private func bind(_ state: KeyState?, of space: KeySpace, to row: Statement, from first: Int32) throws(SQLiteError) {
+    private func bind(_ state: KeyState?, of space: KeySpace, to row: Statement, from first: Int32) throws(StorageError) {
         guard let state else {
             for position in first..<first + 4 { try row.bindNull(position) }
             return
@@ -265,7 +259,7 @@ package final class SegmentWriter {
         try row.bind(first + 3, state.lease != 0 ? state.lease : state.expiration)
     }
 
-    private func put(_ recorded: Recording.Entry) throws(SQLiteError) {
+    private func put(_ recorded: Recording.Entry) throws(StorageError) {
         let (row, first) = insertEntry.next()
         let payload = recorded.entry.payload
         try row.bind(first + 1, Int64(clamping: recorded.entry.index.value))
@@ -288,7 +282,7 @@ package final class SegmentWriter {
         try insertEntry.insert()
     }
 
-    private func put(_ mark: StateMark) throws(SQLiteError) {
+    private func put(_ mark: StateMark) throws(StorageError) {
         try insertState.bind(1, Int64(clamping: mark.index))
         try insertState.bind(2, Int64(clamping: mark.term.value))
         try insertState.bind(3, mark.position.time)

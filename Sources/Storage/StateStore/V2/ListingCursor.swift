@@ -32,32 +32,30 @@ package final class ListingCursor {
 
     /// Nil at the end.
     package func next() throws(StorageError) -> ListedNode? {
-        try mapErrors { () throws(SQLiteError) in
-            while let level = levels.last {
-                if !isPositioned {
-                    rows.reset()
-                    try rows.bind(1, text: level.directory.bytes)
-                    try rows.bind(2, text: level.last)
-                    isPositioned = true
-                }
-                guard try rows.step() else {
-                    levels.removeLast()
-                    isPositioned = false
-                    continue
-                }
-                let name = rows.bytes(StateReader.nodeColumnCount)
-                let path = level.directory.child(name)
-                if path.isHidden { continue }
-                let listed = ListedNode(depth: levels.count, path: path, node: try reader.node(rows, 0))
-                if isRecursive, listed.node.isDirectory {
-                    levels[levels.count - 1].last = name
-                    levels.append(Level(directory: path))
-                    isPositioned = false
-                }
-                return listed
+        while let level = levels.last {
+            if !isPositioned {
+                rows.reset()
+                try rows.bind(1, text: level.directory.bytes)
+                try rows.bind(2, text: level.last)
+                isPositioned = true
             }
-            return nil
+            guard try rows.step() else {
+                levels.removeLast()
+                isPositioned = false
+                continue
+            }
+            let name = rows.bytes(StateReader.nodeColumnCount)
+            let path = level.directory.child(name)
+            if path.isHidden { continue }
+            let listed = ListedNode(depth: levels.count, path: path, node: try reader.node(rows, 0))
+            if isRecursive, listed.node.isDirectory {
+                levels[levels.count - 1].last = name
+                levels.append(Level(directory: path))
+                isPositioned = false
+            }
+            return listed
         }
+        return nil
     }
 }
 
@@ -67,10 +65,7 @@ extension StateReader {
 
     /// - Precondition: The reader has a read transaction open, so that the cursor sees one snapshot.
     package func makeListingCursor(_ directory: TreePath, recursive: Bool) throws(StorageError) -> ListingCursor {
-        let rows = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare(
-                "SELECT \(nodeColumns), name FROM nodes WHERE parent = ? AND name > ? ORDER BY name")
-        }
+        let rows = try connection.prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? AND name > ? ORDER BY name")
         return ListingCursor(directory, recursive: recursive, rows: rows, reader: self)
     }
 }

@@ -36,7 +36,7 @@ package struct ValueLog {
     /// False if the value log is empty, so that lookups can be skipped.
     private var hasAny: Bool
 
-    init(_ connection: Connection) throws(SQLiteError) {
+    init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
         insert = try connection.prepare("INSERT INTO change_values VALUES (?, ?) ON CONFLICT DO NOTHING")
         delete = try connection.prepare("DELETE FROM change_values WHERE \"index\" = ?")
@@ -75,7 +75,7 @@ package struct ValueLog {
     }
 
     /// Call before deleting the rows of all nodes below `path`.
-    mutating func clear(_ path: TreePath, _ references: References) throws(SQLiteError) {
+    mutating func clear(_ path: TreePath, _ references: References) throws(StorageError) {
         guard hasAny else { return }
         let (first, end) = StateReader.parentsBelow(path)
         try selectSubtreeIndexes.bind(1, text: path.bytes)
@@ -91,7 +91,7 @@ package struct ValueLog {
 
     /// Call before writing a node's row, or with nil before deleting it. Returns its `value_index`; nil if the value is inline.
     mutating func put(_ node: TreeNode?, parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>, _ references: References)
-        throws(SQLiteError) -> Int64?
+        throws(StorageError) -> Int64?
     {
         let new = node.flatMap { ValueLog.isLong($0.value) ? $0.modified : nil }
         if let old = try index(parent: parent, name: name), old != new, !references.hasPrevious(old) { try remove(old) }
@@ -100,7 +100,7 @@ package struct ValueLog {
     }
 
     /// The same for a node that has no row yet.
-    mutating func put(new node: TreeNode) throws(SQLiteError) -> Int64? {
+    mutating func put(new node: TreeNode) throws(StorageError) -> Int64? {
         guard ValueLog.isLong(node.value) else { return nil }
         _ = try store(node.value, node.modified)
         return Int64(bitPattern: node.modified)
@@ -108,7 +108,7 @@ package struct ValueLog {
 
     /// Call before writing an event's row, after the buffer's nodes. Returns its `value_index` and `previous_value_index`; nil
     /// for an inline value.
-    mutating func put(_ event: Event, _ references: References) throws(SQLiteError) -> (value: Int64?, previous: Int64?) {
+    mutating func put(_ event: Event, _ references: References) throws(StorageError) -> (value: Int64?, previous: Int64?) {
         var indexes: (value: Int64?, previous: Int64?) = (nil, nil)
         if ValueLog.isLong(event.node.value) {
             // If the value was not stored yet, no node refers to it any more.
@@ -123,7 +123,7 @@ package struct ValueLog {
     }
 
     /// Call before deleting the events before `oldest`.
-    func trim(before oldest: UInt64) throws(SQLiteError) {
+    func trim(before oldest: UInt64) throws(StorageError) {
         guard hasAny else { return }
         for statement in [deletePrevious, deletePast, trimPast] {
             try statement.bind(1, Int64(clamping: oldest))
@@ -132,7 +132,7 @@ package struct ValueLog {
     }
 
     /// Deletes the values that no node refers to. Call after deleting all events.
-    package static func deleteEventValues(_ connection: Connection) throws(SQLiteError) {
+    package static func deleteEventValues(_ connection: Connection) throws(StorageError) {
         try connection.execute(
             """
             DELETE FROM change_values WHERE "index" NOT IN (SELECT value_index FROM nodes WHERE value_index IS NOT NULL);
@@ -141,7 +141,7 @@ package struct ValueLog {
     }
 
     /// Returns false if the value was already stored.
-    private mutating func store(_ value: [UInt8], _ index: UInt64) throws(SQLiteError) -> Bool {
+    private mutating func store(_ value: [UInt8], _ index: UInt64) throws(StorageError) -> Bool {
         hasAny = true
         try insert.bind(1, Int64(bitPattern: index))
         try insert.bind(2, text: value)
@@ -150,7 +150,7 @@ package struct ValueLog {
         return connection.changes > 0
     }
 
-    private func index(parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>) throws(SQLiteError) -> UInt64? {
+    private func index(parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>) throws(StorageError) -> UInt64? {
         guard hasAny else { return nil }
         try selectValueIndex.bind(1, text: parent)
         try selectValueIndex.bind(2, text: name)
@@ -158,12 +158,12 @@ package struct ValueLog {
         return try selectValueIndex.step() ? selectValueIndex.optionalInteger(0).map { UInt64(bitPattern: $0) } : nil
     }
 
-    private func remove(_ index: UInt64) throws(SQLiteError) {
+    private func remove(_ index: UInt64) throws(StorageError) {
         try delete.bind(1, Int64(bitPattern: index))
         try delete.run()
     }
 
-    private func markOrphaned(_ index: UInt64) throws(SQLiteError) {
+    private func markOrphaned(_ index: UInt64) throws(StorageError) {
         try insertPast.bind(1, Int64(bitPattern: index))
         try insertPast.run()
     }
@@ -181,8 +181,8 @@ extension ValueLog {
         """
     }
 
-    static func missingValueError(_ file: String) -> SQLiteError {
-        SQLiteError(extendedCode: 11, message: "a value is missing", file: file, sql: "table change_values")
+    static func missingValueError(_ file: String) -> StorageError {
+        StorageError(extendedCode: 11, message: "a value is missing", file: file, sql: "table change_values")
     }
 
     /// SQL for the indexes of the values that are in use.

@@ -59,10 +59,10 @@ extension BackupFile {
             throw .rejected("\(source): revision \(old.revisions.current) is out of range; restore another backup")
         }
         // The data that the checksum covers changes here; the first flush recomputes it.
-        try mapErrors { () throws(SQLiteError) in
+        do {
             let database = try Connection(directory.stateDatabase, as: .scratch)
             defer { database.close() }
-            try database.transaction { () throws(SQLiteError) in
+            try database.transaction { () throws(StorageError) in
                 for table in ["events", "members"] { try database.execute("DELETE FROM \(table)") }
                 try ValueLog.deleteEventValues(database)
                 try database.execute("UPDATE state SET keys_index = \(keysIndex), checksum = NULL")
@@ -97,7 +97,7 @@ extension BackupFile {
         try FileOperations.copy(file, to: path)
         // Verify the copy, because the original could be modified concurrently.
         let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in try verify(path, cancellation) }
-        try mapErrors { () throws(SQLiteError) in
+        do {
             let database = try Connection(path, as: .scratch)
             defer { database.close() }
             try database.execute("DROP TABLE backup")
@@ -124,6 +124,8 @@ extension BackupFile {
             throw .corrupted(file: corruptFile == copy ? file : corruptFile, location: location, reason: reason)
         } catch .rejected(let text) {
             throw .rejected(text.hasPrefix(copy) ? file + text.dropFirst(copy.count) : text)
+        } catch .newerFormat(let text) {
+            throw .newerFormat(text.hasPrefix(copy) ? file + text.dropFirst(copy.count) : text)
         } catch .diskFull(let text) {
             throw .diskFull(text.hasPrefix(copy + " ") ? file + text.dropFirst(copy.count) : text)
         }

@@ -34,7 +34,7 @@ package enum BackupFile {
         // The identity never changes, so it can be read without the WAL.
         let identity = try? { () throws(StorageError) in
             try directory.requireOwnLog()
-            return try LogContents(mapErrors { () throws(SQLiteError) in try Connection(directory.log, as: .immutable) }).identity
+            return try LogContents(try Connection(directory.log, as: .immutable)).identity
         }()
         return try write(to: path, identity: identity ?? Identity(member: .none, cluster: .none, origin: "unknown")) {
             (partial: String) throws(StorageError) in
@@ -63,7 +63,7 @@ package enum BackupFile {
         do {
             try makeCopy(partial)
             Failpoint.hit("backup.copied")
-            let file = try mapErrors { () throws(SQLiteError) in try Connection(partial, as: .scratch) }
+            let file = try Connection(partial, as: .scratch)
             try ManifestDatabase.writeManifest(file, identity)
             file.close()
             return try verifyAndRename(partial, as: path)

@@ -30,17 +30,15 @@ package enum ReleaseCandidateBackup {
     private static func convertInPlace(_ path: String) throws(StorageError) {
         let initial = Schema.state[0]
         let firstView = initial.sql.firstRange(of: "CREATE VIEW")?.lowerBound ?? initial.sql.endIndex
-        let database = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .scratch) }
+        let database = try Connection(path, as: .scratch)
         defer { database.close() }
         try requireSchema(database, tables: String(initial.sql[..<firstView]))
-        try mapErrors { () throws(SQLiteError) in
-            for view in views { try database.execute("DROP VIEW IF EXISTS \(view)") }
-            for (old, new) in renamedTables { try database.execute("ALTER TABLE \(old) RENAME TO \(new)") }
-            try database.execute(String(initial.sql[firstView...]))
-            try database.execute("UPDATE schema_migrations SET number = \(initial.number)")
-            try database.execute("UPDATE backup SET schema = \(initial.number) WHERE schema = \(schemaNumber)")
-            try database.execute("PRAGMA application_id = \(initial.applicationID)")
-        }
+        for view in views { try database.execute("DROP VIEW IF EXISTS \(view)") }
+        for (old, new) in renamedTables { try database.execute("ALTER TABLE \(old) RENAME TO \(new)") }
+        try database.execute(String(initial.sql[firstView...]))
+        try database.execute("UPDATE schema_migrations SET number = \(initial.number)")
+        try database.execute("UPDATE backup SET schema = \(initial.number) WHERE schema = \(schemaNumber)")
+        try database.execute("PRAGMA application_id = \(initial.applicationID)")
     }
 
     /// Ensures that the conversion runs no SQL of the file's own. The views are dropped unread, so their definitions do not matter.

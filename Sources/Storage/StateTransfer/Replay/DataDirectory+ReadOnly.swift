@@ -40,7 +40,7 @@ extension DataDirectory {
         } catch {
             // SQLITE_CANTOPEN
             let parent = FileOperations.directoryOf(file)
-            guard error.code == 14, access(parent, W_OK) != 0 else { throw StorageError(error) }
+            guard case .sqlite(let result) = error, result.code == 14, access(parent, W_OK) != 0 else { throw error }
             throw .rejected(
                 "\(file) has a WAL, but \(parent) is not writable; copy the directory to a writable location and inspect the copy"
             )

@@ -93,9 +93,7 @@ package final class DirectoryReader {
 
     /// The time of the newest entry, in nanoseconds since 1970 UTC; nil if no entry in the log has one.
     package func newestTime() throws(StorageError) -> Int64? {
-        try mapErrors { () throws(SQLiteError) in
-            try logConnection.integer("SELECT time FROM log WHERE time <> 0 ORDER BY \"index\" DESC LIMIT 1")
-        }
+        try logConnection.integer("SELECT time FROM log WHERE time <> 0 ORDER BY \"index\" DESC LIMIT 1")
     }
 
     /// The number of entries in the log.
@@ -105,9 +103,7 @@ package final class DirectoryReader {
 
     /// The number of the latest migration in each file.
     package func schemas() throws(StorageError) -> (log: Int, tree: Int) {
-        try mapErrors { () throws(SQLiteError) in
-            (try Migrator.version(of: logConnection), try Migrator.version(of: stateConnection))
-        }
+        (try Migrator.version(of: logConnection), try Migrator.version(of: stateConnection))
     }
 }
 

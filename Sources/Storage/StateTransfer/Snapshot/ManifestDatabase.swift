@@ -52,13 +52,11 @@ enum ManifestDatabase {
     /// - Returns: Nil if the manifest table is missing or has another definition.
     static func open(_ path: String, _ cancellation: CancellationToken) throws(StorageError) -> Connection? {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
-        let connection = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .immutable) }
+        let connection = try Connection(path, as: .immutable)
         connection.interrupt { cancellation.isCancelledAfterPause() }
         do throws(StorageError) {
             // Check the schema first, so that a malicious one cannot run.
-            let found = try mapErrors { () throws(SQLiteError) in
-                try connection.text("SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = 'backup'")
-            }
+            let found = try connection.text("SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = 'backup'")
             guard found == manifestSQL else {
                 connection.close()
                 return nil
@@ -78,33 +76,29 @@ enum ManifestDatabase {
     }
 
     static func writeManifest(_ file: Connection, _ identity: Identity, logChecksum: UInt32? = nil) throws(StorageError) {
-        try mapErrors { () throws(SQLiteError) in
-            try file.execute(manifestSQL)
-            let row = try file.prepare(
-                """
-                INSERT INTO backup SELECT 1, ?, ?, applied_index, applied_term, keys_index, applied_time,
-                    (SELECT max(number) FROM schema_migrations), (SELECT count(*) FROM nodes), state_hash, datetime('now'), ?
-                FROM state
-                """)
-            try row.bind(1, text: identity.member.description)
-            try row.bind(2, text: identity.cluster.description)
-            if let logChecksum { try row.bind(3, Int64(logChecksum)) }
-            try row.run()
-        }
+        try file.execute(manifestSQL)
+        let row = try file.prepare(
+            """
+            INSERT INTO backup SELECT 1, ?, ?, applied_index, applied_term, keys_index, applied_time,
+                (SELECT max(number) FROM schema_migrations), (SELECT count(*) FROM nodes), state_hash, datetime('now'), ?
+            FROM state
+            """)
+        try row.bind(1, text: identity.member.description)
+        try row.bind(2, text: identity.cluster.description)
+        if let logChecksum { try row.bind(3, Int64(logChecksum)) }
+        try row.run()
     }
 
     static func readManifest(_ reader: StateReader) throws(StorageError) -> CopyManifest {
         let connection = reader.connection
-        let row = try mapErrors { () throws(SQLiteError) in
-            try connection.prepare(
-                """
-                SELECT member_id, cluster_id, applied_index, applied_term, keys_index, time, schema, nodes, state_hash, created,
-                    log_checksum
-                FROM backup
-                """)
-        }
+        let row = try connection.prepare(
+            """
+            SELECT member_id, cluster_id, applied_index, applied_term, keys_index, time, schema, nodes, state_hash, created,
+                log_checksum
+            FROM backup
+            """)
         defer { row.reset() }
-        guard try mapErrors({ () throws(SQLiteError) in try row.step() }), let member = MemberID(hex: row.text(0)),
+        guard try row.step(), let member = MemberID(hex: row.text(0)),
             let cluster = MemberID(hex: row.text(1)), row.integer(2) >= 0, row.integer(3) >= 0, row.integer(4) >= 0,
             let logChecksum = UInt32(exactly: row.integer(10))
         else {

@@ -52,7 +52,7 @@ package struct PreparedCopy {
         manifest = try Self.removingOnFailure(partial) { () throws(StorageError) in
             try StateCopy.make(ofRunning: database, to: partial, lock: lock, cancellation: cancellation)
             Failpoint.hit("backup.copied")
-            let file = try mapErrors { () throws(SQLiteError) in try Connection(partial, as: .scratch) }
+            let file = try Connection(partial, as: .scratch)
             defer { file.close() }
             let manifest = try addManifest(to: file)
             return log == nil ? try BackupFile.verify(partial, cancellation) : manifest

@@ -19,7 +19,7 @@ package enum SnapshotInstall {
     package static func stage(_ path: String, in directory: DataDirectory) throws(StorageError) {
         let staged = directory.incomingStateDatabase
         for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(staged + suffix) }
-        try mapErrors { () throws(SQLiteError) in
+        do {
             let file = try Connection(path, as: .scratch)
             defer { file.close() }
             // The table is already gone if a full disk interrupted an earlier attempt.
@@ -76,7 +76,7 @@ package enum SnapshotInstall {
         // A snapshot's first writer switches it to WAL mode in a transaction with a rollback journal. Only a writer can roll
         // that back after a crash (sqlite.org/rescode.html#readonly_rollback).
         if FileOperations.exists(directory.stateDatabase + "-journal") {
-            try mapErrors { () throws(SQLiteError) in try Connection(directory.stateDatabase, as: .stateWriter).close() }
+            try Connection(directory.stateDatabase, as: .stateWriter).close()
         }
         let reader = try StateReader(path: directory.stateDatabase, as: .reader)
         let state = try reader.state()

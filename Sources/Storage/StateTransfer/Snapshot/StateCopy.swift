@@ -12,16 +12,14 @@ package enum StateCopy {
         ofRunning database: String, to path: String, lock: StateFileLock, cancellation: CancellationToken
     ) throws(StorageError) {
         try lock.withLock { () throws(StorageError) in
-            let source = try mapErrors { () throws(SQLiteError) in try Connection(database, as: .copier) }
+            let source = try Connection(database, as: .copier)
             defer { source.close() }
             source.interrupt { cancellation.isCancelled }
             try requireFreeSpace(toCopy: try source.bytesInUse(), of: database, in: FileOperations.directoryOf(path))
             try FileOperations.createPrivateFile(path)
-            try mapErrors { () throws(SQLiteError) in
-                // The caller syncs a file that it keeps.
-                try source.execute("PRAGMA synchronous=OFF")
-                try source.copy(to: path)
-            }
+            // The caller syncs a file that it keeps.
+            try source.execute("PRAGMA synchronous=OFF")
+            try source.copy(to: path)
         }
     }
 
@@ -46,13 +44,11 @@ package enum StateCopy {
             try FileOperations.copy(directory.stateDatabase, to: path)
         } else {
             try FileOperations.createPrivateFile(path)
-            try mapErrors { () throws(SQLiteError) in
-                let connection = try Connection(directory.stateDatabase, as: .copier)
-                defer { connection.close() }
-                try connection.copy(to: path)
-            }
+            let connection = try Connection(directory.stateDatabase, as: .copier)
+            defer { connection.close() }
+            try connection.copy(to: path)
         }
-        let copy = try mapErrors { () throws(SQLiteError) in try Connection(path, as: .reader) }
+        let copy = try Connection(path, as: .reader)
         defer { copy.close() }
         try Schema.require(copy, Schema.state)
     }
@@ -61,7 +57,7 @@ package enum StateCopy {
     package static func removeLeftovers(from path: String) throws(StorageError) {
         let leftovers = Leftovers()
         guard (try? StateCheck.run(path, tolerating: leftovers)) != nil, !leftovers.isEmpty else { return }
-        try mapErrors { () throws(SQLiteError) in
+        do {
             let connection = try Connection(path, as: .stateWriter)
             defer { connection.close() }
             try connection.execute(Leftovers.deletion)

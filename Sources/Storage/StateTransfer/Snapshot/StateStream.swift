@@ -36,9 +36,7 @@ final class StateStream: @unchecked Sendable {
         let extra = try Schema.compare(connection, Schema.state).extra
         for object in try SchemaObject.all(in: connection)
         where extra.contains(object.label) && ["table", "view", "index"].contains(object.type) && !object.sql.isEmpty {
-            try mapErrors { () throws(SQLiteError) in
-                try connection.execute("DROP \(object.type) IF EXISTS \"\(object.name.replacing("\"", with: "\"\""))\"")
-            }
+            try connection.execute("DROP \(object.type) IF EXISTS \"\(object.name.replacing("\"", with: "\"\""))\"")
         }
     }
 

@@ -164,7 +164,7 @@ package enum FileOperations {
 
     /// Maps an errno to an error. Only a lack of space is transient.
     package static func makeError(_ operation: String, _ code: Int32) -> StorageError {
-        SQLiteError.isOutOfSpace(systemError: code) ? .diskFull(operation) : .failed("\(operation): \(errorText(code))")
+        SQLiteResult.isOutOfSpace(systemError: code) ? .diskFull(operation) : .failed("\(operation): \(errorText(code))")
     }
 
     package static func directoryOf(_ path: String) -> String {

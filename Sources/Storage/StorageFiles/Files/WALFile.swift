@@ -104,7 +104,7 @@ package enum WALFile {
                 let code = errno
                 if code == EINTR { continue }
                 // The disk has no space even to overwrite existing data; the file is unchanged.
-                if SQLiteError.isOutOfSpace(systemError: code) { return }
+                if SQLiteResult.isOutOfSpace(systemError: code) { return }
                 throw .failed("cannot write \(path): \(FileOperations.errorText(code))")
             }
             position += count

@@ -25,7 +25,7 @@ extension Schema {
         // This table is read next. A virtual table with its name could run a view.
         guard migrations.sql.starts(with: "CREATE TABLE ".utf8) else { return Difference(mismatched: [migrationsTable]) }
         let version: Int
-        do { version = try Migrator.requireKnown(connection, catalogue) } catch { throw StorageError(error) }
+        version = try Migrator.requireKnown(connection, catalogue)
         guard let latest = catalogue.last(where: { $0.number == version }) else {
             throw .rejected("\(connection.path): schema number \(version) is not valid for this kind of file")
         }
@@ -60,9 +60,9 @@ extension Schema {
     }()
 
     private static func buildReference(_ catalogue: [Migration]) throws(StorageError) -> [SchemaObject] {
-        let reference = try mapErrors { () throws(SQLiteError) in try Connection(":memory:", as: .scratch) }
+        let reference = try Connection(":memory:", as: .scratch)
         defer { reference.close() }
-        do { _ = try Migrator.migrate(reference, catalogue, upTo: .max) } catch { throw StorageError(error) }
+        _ = try Migrator.migrate(reference, catalogue, upTo: .max)
         return try SchemaObject.all(in: reference)
     }
 

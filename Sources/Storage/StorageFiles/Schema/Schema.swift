@@ -30,8 +30,10 @@ package enum Schema {
         do {
             try Migrator.requireKnown(file, catalogue)
         } catch {
-            if case .sqlite = error { return }
-            throw StorageError(error)
+            switch error {
+            case .rejected, .newerFormat: throw error
+            case .diskFull, .locked, .removed, .corrupted, .sqlite, .failed: return
+            }
         }
     }
 }

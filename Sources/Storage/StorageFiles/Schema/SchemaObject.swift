@@ -13,18 +13,16 @@ package struct SchemaObject: Equatable, Sendable {
 
     /// All rows, those with names reserved for SQLite included.
     package static func all(in connection: Connection) throws(StorageError) -> [SchemaObject] {
-        try mapErrors { () throws(SQLiteError) in
-            guard try connection.text("PRAGMA encoding") == "UTF-8" else {
-                throw SQLiteError(
-                    extendedCode: 11, message: "the text encoding is not UTF-8", file: connection.path, sql: "the schema")
-            }
-            let rows = try connection.prepare("SELECT type, name, tbl_name, sql FROM sqlite_schema")
-            var objects: [SchemaObject] = []
-            while try rows.step() {
-                objects.append(SchemaObject(type: rows.text(0), name: rows.text(1), table: rows.text(2), sql: rows.bytes(3)))
-            }
-            return objects
+        guard try connection.text("PRAGMA encoding") == "UTF-8" else {
+            throw StorageError(
+                extendedCode: 11, message: "the text encoding is not UTF-8", file: connection.path, sql: "the schema")
         }
+        let rows = try connection.prepare("SELECT type, name, tbl_name, sql FROM sqlite_schema")
+        var objects: [SchemaObject] = []
+        while try rows.step() {
+            objects.append(SchemaObject(type: rows.text(0), name: rows.text(1), table: rows.text(2), sql: rows.bytes(3)))
+        }
+        return objects
     }
 
     /// Whether both define the same object, apart from comments and the amount of white space.

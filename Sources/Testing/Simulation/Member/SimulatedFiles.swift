@@ -76,6 +76,9 @@ final class SimulatedFiles: ReplicaFiles {
         } catch .rejected(let reason) {
             loop.world.count("snapshots abandoned")
             return .failure(CopyFailure(reason, isDiskFull: false))
+        } catch let error where error.isNewerFormat {
+            loop.world.count("snapshots abandoned")
+            return .failure(CopyFailure(error.description, isDiskFull: false))
         } catch .diskFull {
             return .failure(CopyFailure("the disk is full", isDiskFull: true))
         } catch { throw error }

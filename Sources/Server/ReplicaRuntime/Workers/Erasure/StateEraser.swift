@@ -96,6 +96,8 @@ final class StateEraser: @unchecked Sendable {
             return progress != .blocked
         } catch .rejected(let reason) {
             complete(.failed(reason)) { _ in true }
+        } catch let error where error.isNewerFormat {
+            complete(.failed(error.description)) { _ in true }
         } catch {
             guard let stall = error.writeStall else { throw error }
             if stall == .diskFull { failClients(.diskFull) }

@@ -1,7 +1,8 @@
 import CSQLite
 
-/// An error from SQLite, with the file and statement involved. For the codes, see sqlite.org/rescode.html.
-package struct SQLiteError: Error, CustomStringConvertible, Sendable {
+/// A failed call to SQLite, with the file and statement involved. `StorageError` classifies it. For the codes, see
+/// sqlite.org/rescode.html.
+package struct SQLiteResult: CustomStringConvertible, Sendable {
     /// The primary result code (`SQLITE_FULL`, `SQLITE_CORRUPT`, …).
     package let code: Int32
     /// The extended result code (`SQLITE_IOERR_FSYNC`, …).
@@ -33,7 +34,7 @@ package struct SQLiteError: Error, CustomStringConvertible, Sendable {
     /// notice.
     package var isDiskFull: Bool {
         code == SQLITE_FULL || isWALIndexOutOfSpace
-            || (code == SQLITE_IOERR && !isFailedSync && SQLiteError.isOutOfSpace(systemError: systemError))
+            || (code == SQLITE_IOERR && !isFailedSync && SQLiteResult.isOutOfSpace(systemError: systemError))
     }
 
     /// `SQLITE_BUSY`: another program has a write transaction open on the file.
