@@ -53,7 +53,7 @@ final class FakeReplica: ReplicaBackend {
     private var watchers: [UInt64: Watcher] = [:]
     private var lastWatcher: UInt64 = 0
     private var cachedListings: [Listing: ByteBuffer] = [:]
-    private let maxHistory = 1000
+    private let maxV2Events = 1000
 
     var watcherCount: Int { watchers.count }
 
@@ -131,7 +131,7 @@ final class FakeReplica: ReplicaBackend {
         for event in events {
             let shared = SharedEvent(event)
             history.append(shared)
-            if history.count > maxHistory { history.removeFirst(history.count - maxHistory) }
+            if history.count > maxV2Events { history.removeFirst(history.count - maxV2Events) }
             for (id, isTwice) in index.watchers(of: event) {
                 guard let watcher = watchers[id], event.index >= watcher.since else { continue }
                 watcher.sink.push(shared, twice: isTwice)
@@ -217,7 +217,7 @@ final class FakeReplica: ReplicaBackend {
         sink.started(index: tree.index)
         if since > 0, since <= tree.index {
             let past = history.first { event in
-                event.event.index >= since && event.event.matchesHistory(path: path, recursive: recursive)
+                event.event.index >= since && event.event.matchesSearch(path: path, recursive: recursive)
             }
             if let past {
                 sink.push(past, twice: false)

@@ -101,12 +101,12 @@ struct OfflineRebuildTests {
         #expect(server.applier.tree.index == sample.model.index)
         #expect(server.applier.members.map(\.id) == [report.identity.member])
         #expect(server.applier.members.map(\.peerURLs) == [["http://10.0.0.1:2380"]])
-        guard case .cleared = try server.applier.searchHistory(of: TreePath("/a"), recursive: true, since: sample.model.index)
+        guard case .cleared = try server.applier.searchEvents(of: TreePath("/a"), recursive: true, since: sample.model.index)
         else {
             Issue.record("a watcher of the old cluster must get an index-cleared error")
             return
         }
-        guard case .nothing = try server.applier.searchHistory(of: TreePath("/a"), recursive: true, since: sample.model.index + 1)
+        guard case .nothing = try server.applier.searchEvents(of: TreePath("/a"), recursive: true, since: sample.model.index + 1)
         else {
             Issue.record("a watch at the next index must wait")
             return

@@ -29,7 +29,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     private(set) var logEvents: [ReplicaLogEvent] = []
     var endOfTick: [() -> Void] = []
     var timers: [() -> Void] = []
-    var historyQueries: [HistoryQuery] = []
+    var catchUpQueries: [CatchUpQuery] = []
     private(set) var lookups: [(request: V2WatchLookup, handle: Handle)] = []
     private(set) var unwatched: [TreePath] = []
     private(set) var sent: [PeerMessage] = []
@@ -99,7 +99,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         return handle
     }
     func unwatch(_ path: TreePath) { unwatched.append(path) }
-    func readHistory(_ query: HistoryQuery) { historyQueries.append(query) }
+    func readRevisions(_ query: CatchUpQuery) { catchUpQueries.append(query) }
     func stopLoadingPrevious() {}
     func readLeaseKeys(_ query: LeaseKeyQuery) {}
     func findExpirySlice(upTo time: Int64) {}

@@ -65,7 +65,7 @@ struct WatchAndLeaseCheckerTests {
             let node = TreeNode(isDirectory: false, created: index, modified: index)
             return Event(action, index: index, path: TreePath("/k"), node: node, previous: nil, time: 0)
         }
-        var history = V2WatchHistory()
+        var history = V2WatchEvents()
         for index: UInt64 in [4, 6] { history.applied(event(index)) }
         #expect(violated { try history.check(event(6), of: .root, next: 5) } == nil)
         #expect(violated { try history.check(event(6), of: .root, next: 4) } == "no v2 watch gap")

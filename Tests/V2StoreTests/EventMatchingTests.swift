@@ -59,21 +59,21 @@ struct LiveMatchingTests {
 }
 
 @Suite("v2 store: matching events in the history")
-struct HistoryMatchingTests {
+struct SearchMatchingTests {
     @Test("The history matches the exact key and, for a recursive watch, its descendants by whole segments")
     func historyMatchesExactKeyAndRecursiveDescendants() {
-        #expect(event(.set, "/a").matchesHistory(path: "/a", recursive: false))
-        #expect(event(.set, "/a/b").matchesHistory(path: "/a", recursive: true))
-        #expect(event(.set, "/a/b").matchesHistory(path: "/", recursive: true))
-        #expect(!event(.set, "/a/b").matchesHistory(path: "/a", recursive: false))
-        #expect(!event(.set, "/ab").matchesHistory(path: "/a", recursive: true))
-        #expect(!event(.set, "/a").matchesHistory(path: "/a/b", recursive: true))
+        #expect(event(.set, "/a").matchesSearch(path: "/a", recursive: false))
+        #expect(event(.set, "/a/b").matchesSearch(path: "/a", recursive: true))
+        #expect(event(.set, "/a/b").matchesSearch(path: "/", recursive: true))
+        #expect(!event(.set, "/a/b").matchesSearch(path: "/a", recursive: false))
+        #expect(!event(.set, "/ab").matchesSearch(path: "/a", recursive: true))
+        #expect(!event(.set, "/a").matchesSearch(path: "/a/b", recursive: true))
     }
 
     @Test("Hidden keys match a recursive watch on an ancestor")
     func historyMatchesHiddenKeys() {
-        #expect(event(.set, "/a/_x/y").matchesHistory(path: "/a", recursive: true))
-        #expect(event(.set, "/_x").matchesHistory(path: "/", recursive: true))
+        #expect(event(.set, "/a/_x/y").matchesSearch(path: "/a", recursive: true))
+        #expect(event(.set, "/_x").matchesSearch(path: "/", recursive: true))
     }
 
     @Test(
@@ -81,22 +81,22 @@ struct HistoryMatchingTests {
         arguments: [Event.Action.delete, .expire])
     func directoryRemovalMatchesByStringPrefix(action: Event.Action) {
         let removal = event(action, "/d", isDirectory: true)
-        #expect(removal.matchesHistory(path: "/d/never/there", recursive: false))
-        #expect(removal.matchesHistory(path: "/d2", recursive: false))
-        #expect(!removal.matchesHistory(path: "/e", recursive: true))
-        #expect(!removal.matchesHistory(path: "/", recursive: false))
+        #expect(removal.matchesSearch(path: "/d/never/there", recursive: false))
+        #expect(removal.matchesSearch(path: "/d2", recursive: false))
+        #expect(!removal.matchesSearch(path: "/e", recursive: true))
+        #expect(!removal.matchesSearch(path: "/", recursive: false))
     }
 
     @Test("Removing a file or creating a directory does not match by prefix")
     func fileRemovalAndDirectoryCreationDoNotMatchByPrefix() {
-        #expect(!event(.delete, "/d").matchesHistory(path: "/d/x", recursive: false))
-        #expect(!event(.expire, "/d").matchesHistory(path: "/d2", recursive: false))
-        #expect(!event(.set, "/d", isDirectory: true).matchesHistory(path: "/d2", recursive: false))
+        #expect(!event(.delete, "/d").matchesSearch(path: "/d/x", recursive: false))
+        #expect(!event(.expire, "/d").matchesSearch(path: "/d2", recursive: false))
+        #expect(!event(.set, "/d", isDirectory: true).matchesSearch(path: "/d2", recursive: false))
     }
 
     @Test("Refresh and cluster events are skipped")
     func historySkipsRefreshAndClusterEvents() {
-        #expect(!event(.update, "/a", isRefresh: true).matchesHistory(path: "/a", recursive: true))
-        #expect(!event(.cluster, "/").matchesHistory(path: "/", recursive: true))
+        #expect(!event(.update, "/a", isRefresh: true).matchesSearch(path: "/a", recursive: true))
+        #expect(!event(.cluster, "/").matchesSearch(path: "/", recursive: true))
     }
 }

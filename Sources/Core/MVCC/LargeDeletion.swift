@@ -20,7 +20,7 @@ package struct LargeDeletion: Equatable, Sendable {
 }
 
 /// A position within a revision that is read from the history in pieces. Only the table that made it interprets it.
-package struct HistoryCursor: Equatable, Sendable {
+package struct RevisionCursor: Equatable, Sendable {
     package let revision: Int64
     /// The number of the next change to scan.
     package let change: Int64

@@ -15,7 +15,7 @@ extension Event {
     ///
     /// Unlike a live watcher, it finds hidden keys. The removal of a directory matches every path that has the directory's path
     /// as a string prefix, including paths that never existed, and `/d2` for `/d`. Both are quirks of etcd's history scan.
-    package func matchesHistory(path watched: TreePath, recursive: Bool) -> Bool {
+    package func matchesSearch(path watched: TreePath, recursive: Bool) -> Bool {
         guard isVisibleToWatchers else { return false }
         if path == watched || recursive && path.isBelow(watched) { return true }
         return action.isRemoval && node.isDirectory && watched.bytes.starts(with: path.bytes)

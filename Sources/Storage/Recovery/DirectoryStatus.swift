@@ -67,7 +67,7 @@ package struct DirectoryStatus: Sendable {
             let current = try reader.currentState(progress)
             return (
                 stored: stored, current: current, counts: try DirectoryStatus.countNodes(reader, current),
-                events: UInt64(current.history.count), keys: try current.keyCount(), time: try reader.newestTime(),
+                events: UInt64(current.eventWindow.count), keys: try current.keyCount(), time: try reader.newestTime(),
                 schemas: try reader.schemas()
             )
         }

@@ -70,7 +70,7 @@ package struct SavedSnapshot {
     package func hash(revision: Int64) throws(RecoveryError) -> Hash {
         defer { withExtendedLifetime(scratch) {} }
         if SnapshotSummary.isEtcdSnapshot(path) {
-            let history = try readingEtcdFile { () throws(EtcdFormatError) in try HistoryHash(path) }
+            let history = try readingEtcdFile { () throws(EtcdFormatError) in try StoredChangesHash(path) }
             return try hash(revision, latest: history.latestRevision, compacted: history.compacted) {
                 revision throws(RecoveryError) in
                 try readingEtcdFile { () throws(EtcdFormatError) in try history.value(at: revision) }

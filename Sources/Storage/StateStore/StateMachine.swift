@@ -50,7 +50,7 @@ package final class StateMachine {
     private var sampler = DigestSampler()
     private let reader: StateReader
     /// The retained v2 events, on disk or in the write buffers.
-    package private(set) var history: EventWindow
+    package private(set) var eventWindow: EventWindow
     private var frozenUpTo: LogPosition
     /// The position up to which the state database has all changes.
     package private(set) var flushed: LogPosition
@@ -64,7 +64,7 @@ package final class StateMachine {
     ///     that the removal is fast on this thread. Nil keeps the hash exact at all times.
     ///   - leases: The result of `StateWriter.takeLeases`; nil reads them.
     package init(
-        reader: StateReader, maxV2Events: Int, historyBytes: Int = EventWindow.defaultMaxBytes,
+        reader: StateReader, maxV2Events: Int, maxV2EventBytes: Int = EventWindow.defaultMaxBytes,
         maxHashedSubtreeNodes: Int? = nil, leases: StoredLeases? = nil
     ) throws(StorageError) {
         let (state, leases) = try reader.stateAndLeases(leases)
@@ -81,7 +81,7 @@ package final class StateMachine {
         timeline = try reader.timeline()
         members = try reader.members()
         access = try reader.access()
-        history = try reader.history(maxEvents: maxV2Events, maxBytes: historyBytes, keysIndex: state.keysIndex)
+        eventWindow = try reader.eventWindow(maxEvents: maxV2Events, maxBytes: maxV2EventBytes, keysIndex: state.keysIndex)
         earliestExpiration = try reader.earliestExpiration()
         self.reader = reader
     }
@@ -223,7 +223,7 @@ package final class StateMachine {
             return .membership(change)
         }
         if case .alarm = change { return .membership(change) }
-        // etcd keeps its membership in the v2 store, so the change consumes an index and a slot in the history.
+        // etcd keeps its membership in the v2 store, so the change consumes an index and a slot in the window.
         let index = tree.skipIndex()
         recordEvent(
             Event(
@@ -233,8 +233,8 @@ package final class StateMachine {
     }
 
     private func recordEvent(_ event: Event) {
-        history.append(event.historyBytes)
-        tree.table.append(event, oldest: history.oldest)
+        eventWindow.append(event.windowBytes)
+        tree.table.append(event, oldest: eventWindow.oldest)
     }
 
     private func applyV2Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
@@ -406,50 +406,50 @@ package final class StateMachine {
         from revision: Int64, upTo: Int64, maxChanges: Int, maxBytes: Int, wantsPrevious: Bool, in ranges: [KeyRange]
     ) throws(StorageError) -> (events: [MVCCEvent], next: Int64) {
         let found = try mvccStore.table.changes(
-            BufferedMVCCTable.HistoryRequest(
+            BufferedMVCCTable.RevisionRequest(
                 first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious, compacted: mvccStore.compacted,
                 maxChanges: maxChanges,
                 maxBytes: maxBytes))
         return (found.events, found.next)
     }
 
-    /// Serves a history query of unsynced watchers: the `changes` from `revision` towards the current one. If the watchers want
+    /// Serves a catch-up query of unsynced watchers: the `changes` from `revision` towards the current one. If the watchers want
     /// previous values, applied events carry them from now on.
     ///
     /// - Parameters:
     ///   - pieceLimit: A revision that exceeds it is read by further calls, each with the `rest` of the last one as its `cursor`.
     ///   - compacted: An earlier compaction revision to read at, if `isRetained` confirms that its rows still exist.
     package func catchUp(
-        from revision: Int64, cursor: HistoryCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
+        from revision: Int64, cursor: RevisionCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
         pieceLimit: RangeLimit, compacted: Int64? = nil, isRetained: (Int64) -> Bool = { _ in false }
-    ) throws(StorageError) -> HistoryChunk {
+    ) throws(StorageError) -> RevisionChunk {
         if wantsPrevious { self.wantsPrevious = true }
         let first = cursor?.revision ?? revision
         return try mvccStore.table.changes(
-            BufferedMVCCTable.HistoryRequest(
+            BufferedMVCCTable.RevisionRequest(
                 first: first, last: cursor?.revision ?? mvccStore.current, ranges: ranges, wantsPrevious: wantsPrevious,
                 compacted: compacted ?? mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit,
                 cursor: cursor
             ), isRetained: isRetained)
     }
 
-    // MARK: v2 event history
+    // MARK: v2 events
 
     /// Finds the first retained event at or after `since` that matches a watch on `path`, as in etcd.
-    package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64) throws(StorageError) -> HistoryLookup {
+    package func searchEvents(of path: TreePath, recursive: Bool, since: UInt64) throws(StorageError) -> EventLookup {
         // Without a limit, the result is never nil.
-        try searchHistory(of: path, recursive: recursive, since: since, maxEvents: .max) ?? .nothing
+        try searchEvents(of: path, recursive: recursive, since: since, maxEvents: .max) ?? .nothing
     }
 
     /// The same search, limited to `maxEvents` stored events. Nil if it reaches the limit without a result.
-    package func searchHistory(of path: TreePath, recursive: Bool, since: UInt64, maxEvents: Int) throws(StorageError)
-        -> HistoryLookup?
+    package func searchEvents(of path: TreePath, recursive: Bool, since: UInt64, maxEvents: Int) throws(StorageError)
+        -> EventLookup?
     {
         guard since <= tree.index else { return .nothing }
-        guard since >= history.oldest else { return .cleared(oldest: history.oldest) }
+        guard since >= eventWindow.oldest else { return .cleared(oldest: eventWindow.oldest) }
         var found: Event?
         func visit(_ event: Event) -> Bool {
-            guard event.matchesHistory(path: path, recursive: recursive) else { return true }
+            guard event.matchesSearch(path: path, recursive: recursive) else { return true }
             found = event
             return false
         }
@@ -482,20 +482,20 @@ extension StateMachine {
     /// The last revision that is flushed.
     package var storedRevision: Int64 { mvccTable.storedRevision }
 
-    /// Whether a history query starts in the file.
-    package func isHistoryStored(from revision: Int64, cursor: HistoryCursor?) -> Bool {
+    /// Whether a catch-up query starts in the file.
+    package func isRevisionStored(from revision: Int64, cursor: RevisionCursor?) -> Bool {
         cursor?.revision ?? revision <= mvccTable.storedRevision
     }
 
     /// Like `catchUp`, but it ends with the last flushed revision, and leaves `self.wantsPrevious` to the caller.
     ///
-    /// - Precondition: `isHistoryStored`.
+    /// - Precondition: `isRevisionStored`.
     package func detachCatchUp(
-        from revision: Int64, cursor: HistoryCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
+        from revision: Int64, cursor: RevisionCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
         pieceLimit: RangeLimit, compacted: Int64
-    ) -> DetachedHistory {
-        DetachedHistory(
-            request: BufferedMVCCTable.HistoryRequest(
+    ) -> DetachedCatchUp {
+        DetachedCatchUp(
+            request: BufferedMVCCTable.RevisionRequest(
                 first: cursor?.revision ?? revision, last: cursor?.revision ?? mvccTable.storedRevision, ranges: ranges,
                 wantsPrevious: wantsPrevious, compacted: compacted, maxChanges: maxChanges, maxBytes: maxBytes,
                 pieceLimit: pieceLimit, cursor: cursor))

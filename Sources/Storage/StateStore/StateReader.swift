@@ -223,7 +223,7 @@ package final class StateReader {
         }
     }
 
-    /// Visits each event's `historyBytes`, newest first, until `body` returns false.
+    /// Visits each event's `windowBytes`, newest first, until `body` returns false.
     func eventSizes(_ body: (Int) -> Bool) throws(StorageError) {
         let rows = try connection.prepare(
             """
@@ -232,7 +232,7 @@ package final class StateReader {
             FROM events ORDER BY "index" DESC
             """)
         defer { rows.reset() }
-        while try rows.step() { if !body(Int(clamping: rows.integer(0)) + Event.historyOverheadBytes) { return } }
+        while try rows.step() { if !body(Int(clamping: rows.integer(0)) + Event.windowOverheadBytes) { return } }
     }
 
     /// The index of the oldest stored event; nil if there is none.

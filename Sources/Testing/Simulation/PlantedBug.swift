@@ -6,7 +6,7 @@ import V2Store
 package enum PlantedBug: CaseIterable, Sendable {
     /// The apply thread does not report the events of every tenth revision.
     case lostEvents
-    /// A history query continues at the last revision that it returned.
+    /// A catch-up query continues at the last revision that it returned.
     case repeatedHistory
     case reversedHistory
     /// The apply thread reports no v3 events at all, so that watchers get only progress notifications.
@@ -47,7 +47,7 @@ package enum PlantedBug: CaseIterable, Sendable {
         }
     }
 
-    /// Returns the response to a history query that the apply thread reports instead of the true one.
+    /// Returns the response to a catch-up query that the apply thread reports instead of the true one.
     func distort(history events: [MVCCEvent], next: Int64) -> (events: [MVCCEvent], next: Int64) {
         switch self {
         case .repeatedHistory: (events, events.count > 1 ? events[events.count - 1].state.modified : next)

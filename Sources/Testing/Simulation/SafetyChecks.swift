@@ -12,7 +12,7 @@ package final class SafetyChecks {
     private var completeness = LeaderCompleteness()
     private var acknowledgements = Acknowledgements()
     private(set) var revisions = MVCCAgreement()
-    var v2Events = V2WatchHistory()
+    var v2Events = V2WatchEvents()
     var history = HistorySafety()
     var leases = LeaseSafety()
     var ttls = TTLSafety()

@@ -10,7 +10,7 @@ struct V2WatchesTests {
     private var host: FakeHost { fixture.host }
 
     /// - Parameter lookup: Nil to leave the lookup running.
-    private func watch(isStream: Bool = false, since: UInt64 = 0, lookup: HistoryLookup? = .nothing) -> (
+    private func watch(isStream: Bool = false, since: UInt64 = 0, lookup: EventLookup? = .nothing) -> (
         sink: Sink, token: WatchToken
     ) {
         let sink = Sink()

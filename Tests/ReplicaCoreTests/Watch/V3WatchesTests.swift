@@ -82,23 +82,23 @@ struct V3WatchesTests {
         watches.resync(state)
     }
 
-    private func takeQuery() throws -> HistoryQuery {
-        try #require(!host.historyQueries.isEmpty)
-        return host.historyQueries.removeFirst()
+    private func takeQuery() throws -> CatchUpQuery {
+        try #require(!host.catchUpQueries.isEmpty)
+        return host.catchUpQueries.removeFirst()
     }
 
     /// Responds to the oldest query with one event for each revision.
     private func respond(upTo last: Int64) throws {
         let query = try takeQuery()
-        watches.handleHistory(query, (query.from..<last + 1).map(event), next: last + 1, rest: nil)
+        watches.handleRevisions(query, (query.from..<last + 1).map(event), next: last + 1, rest: nil)
     }
 
     /// Responds to the oldest queries with pieces of revision 11 that have these numbers of events.
     private func respond(pieces: Int..., isLast: Bool = false) throws {
         for count in pieces {
-            watches.handleHistory(
+            watches.handleRevisions(
                 try takeQuery(), Array(repeating: event(11), count: count), next: isLast ? 12 : 11,
-                rest: isLast ? nil : HistoryCursor(revision: 11, change: 1))
+                rest: isLast ? nil : RevisionCursor(revision: 11, change: 1))
         }
     }
 
@@ -136,7 +136,7 @@ struct V3WatchesTests {
         host.monotonic += 1_000_000_000
         fixture.runSlices()
         #expect(watches.counts.unsynced > 2000)
-        while !host.historyQueries.isEmpty {
+        while !host.catchUpQueries.isEmpty {
             try respond(upTo: 13)
             fixture.runSlices()
         }
@@ -169,7 +169,7 @@ struct V3WatchesTests {
         apply(12...12, compacted: 12)
         try respond(pieces: 0, 1)
         tick()
-        #expect(watches.counts.unsynced == 2 && host.heldRevisions == [10] && host.historyQueries.map(\.compacted) == [10])
+        #expect(watches.counts.unsynced == 2 && host.heldRevisions == [10] && host.catchUpQueries.map(\.compacted) == [10])
         try respond(pieces: 1, isLast: true)
         try respond(upTo: 12)
         #expect(
@@ -191,7 +191,7 @@ struct V3WatchesTests {
         #expect(sink.calls == ["hold 1: 2", "hold 2: 2", "discard 1", "hold 2: 2", "send 2"])
         sink.calls = []
         try respond(pieces: 0, 5, 1)
-        #expect(sink.calls == ["hold 1: 5", "discard 1", "cancelled 1 12"] && host.historyQueries.isEmpty)
+        #expect(sink.calls == ["hold 1: 5", "discard 1", "cancelled 1 12"] && host.catchUpQueries.isEmpty)
     }
 
     @Test func watchersOfTheSameEventsCountOnceAgainstTheLimit() throws {
@@ -218,7 +218,7 @@ struct V3WatchesTests {
         try respond(pieces: 0, 2)
         apply(12...12, compacted: 12)
         try respond(upTo: 10)
-        #expect(sink.calls == ["hold 1: 2", "discard 1", "cancelled 1 12"] && host.historyQueries.isEmpty)
+        #expect(sink.calls == ["hold 1: 2", "discard 1", "cancelled 1 12"] && host.catchUpQueries.isEmpty)
     }
 
     // MARK: Catching up
@@ -243,7 +243,7 @@ struct V3WatchesTests {
     @Test func watcherIsCancelledIfSnapshotCompactedItsEvents() {
         watch(1)
         install(current: 40, compacted: 30)
-        #expect(sink.calls == ["created 1@10", "cancelled 1 30"] && host.historyQueries.isEmpty)
+        #expect(sink.calls == ["created 1@10", "cancelled 1 30"] && host.catchUpQueries.isEmpty)
     }
 
     @Test(arguments: 6...10 as ClosedRange<Int64>)
@@ -258,7 +258,7 @@ struct V3WatchesTests {
         sink.acceptsEvents = false
         apply(11...14)
         watches.requestProgress(of: stream)
-        #expect(sink.calls == ["created 1@10"] && host.historyQueries.isEmpty)
+        #expect(sink.calls == ["created 1@10"] && host.catchUpQueries.isEmpty)
         resume()
         try respond(upTo: 12)
         apply(15...15)
@@ -302,7 +302,7 @@ struct V3WatchesTests {
         for id: Int64 in 1...100 { watch(id, since: 9) }
         for batches in [1, 1, .max] {
             resume(batches: batches)
-            while !host.historyQueries.isEmpty { try respond(upTo: 10) }
+            while !host.catchUpQueries.isEmpty { try respond(upTo: 10) }
         }
         #expect(sink.calls.dropFirst(100).sorted() == (1...100).map { "events \($0): 9 10" }.sorted())
     }

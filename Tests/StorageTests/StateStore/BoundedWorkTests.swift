@@ -131,20 +131,20 @@ struct BoundedWorkTests {
         for number in 0..<100 { try set(TreePath("/k\(number % 10)"), "\(number)") }
         try fixture.flush()
         try set("/new")
-        func searchHistory(_ path: TreePath, since: UInt64, _ maxEvents: Int) throws -> String {
-            switch try fixture.stateMachine.searchHistory(of: path, recursive: false, since: since, maxEvents: maxEvents) {
+        func searchEvents(_ path: TreePath, since: UInt64, _ maxEvents: Int) throws -> String {
+            switch try fixture.stateMachine.searchEvents(of: path, recursive: false, since: since, maxEvents: maxEvents) {
             case nil: "too much"
             case .nothing: "nothing"
             case .event(let event): "\(event.path.text) \(event.index)"
             case .cleared: "cleared"
             }
         }
-        #expect(try searchHistory("/k3", since: 1, 10) == "/k3 4")
-        #expect(try searchHistory("/k9", since: 1, 9) == "too much")
-        #expect(try searchHistory("/none", since: 1, 99) == "too much")
-        #expect(try searchHistory("/none", since: 51, 51) == "nothing")
-        #expect(try searchHistory("/new", since: 51, 51) == "/new 101")
-        #expect(try searchHistory("/new", since: 101, 1) == "/new 101")
+        #expect(try searchEvents("/k3", since: 1, 10) == "/k3 4")
+        #expect(try searchEvents("/k9", since: 1, 9) == "too much")
+        #expect(try searchEvents("/none", since: 1, 99) == "too much")
+        #expect(try searchEvents("/none", since: 51, 51) == "nothing")
+        #expect(try searchEvents("/new", since: 51, 51) == "/new 101")
+        #expect(try searchEvents("/new", since: 101, 1) == "/new 101")
     }
 
     @Test("The flushed position advances only after the commit")

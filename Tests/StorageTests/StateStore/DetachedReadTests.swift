@@ -108,7 +108,7 @@ struct DetachedReadTests {
         defer { writer.close() }
         try writer.execute("DELETE FROM revisions WHERE revision = \(missing)")
         #expect(throws: StorageError.self) { try read.step(on: open()) }
-        let history = BufferedMVCCTable.HistoryRequest(
+        let history = BufferedMVCCTable.RevisionRequest(
             first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9, maxBytes: .max)
         #expect(throws: StorageError.self) { try open().changes(history) }
     }

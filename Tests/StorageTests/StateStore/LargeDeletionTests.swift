@@ -78,7 +78,7 @@ private final class Twins {
     func compareHistory(_ random: inout SeededGenerator, _ ranges: [KeyRange], meanwhile: (Int) throws -> Void) throws {
         let first = max(2, model.compacted, model.current - Int64(random.below(20)))
         let wantsPrevious = random.chance(50)
-        var (events, from, cursor): ([MVCCEvent], Int64, HistoryCursor?) = ([], first, nil)
+        var (events, from, cursor): ([MVCCEvent], Int64, RevisionCursor?) = ([], first, nil)
         for _ in 0..<10_000 where from <= model.current {
             let found = try large.stateMachine.catchUp(
                 from: from, cursor: cursor, in: ranges, wantsPrevious: wantsPrevious, maxChanges: 1 + random.below(10),

@@ -14,12 +14,12 @@ package enum LoopMessage: Sendable {
     case fetched(Message, [EntryPayload]?)
     case applied(AppliedBatch)
     case read(number: UInt64, ReadResult)
-    /// The events found by a history query, and the first revision that is not complete, with the position in it if it is
+    /// The events found by a catch-up query, and the first revision that is not complete, with the position in it if it is
     /// read in pieces.
-    case changes(HistoryQuery, [MVCCEvent], next: Int64, rest: HistoryCursor?)
+    case changes(CatchUpQuery, [MVCCEvent], next: Int64, rest: RevisionCursor?)
     /// Nil if the lease has ended.
     case leaseKeys(LeaseKeyQuery, [[UInt8]]?)
-    case watch(WatchToken, TreePath, HistoryLookup, index: UInt64)
+    case watch(WatchToken, TreePath, EventLookup, index: UInt64)
     /// The history lookup of a v2 watch was rejected because too many are queued.
     case watchRejected(WatchToken, TreePath)
     /// The time up to which one slice of nodes expires.

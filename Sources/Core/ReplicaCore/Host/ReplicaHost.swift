@@ -95,7 +95,7 @@ package protocol LogQueue: AnyObject {
 /// The queue of the apply thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
 ///
 /// A request sees at least the entries that were submitted before it. No result is ahead of the `applied` messages before it, but
-/// that of a read may be behind them. So may that of a v3 history query; that of a v2 history lookup reflects exactly them.
+/// that of a read may be behind them. So may that of a v3 catch-up query; that of a v2 history lookup reflects exactly them.
 package protocol StateQueue: AnyObject {
     /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.
     var isBacklogged: Bool { get }
@@ -118,7 +118,7 @@ package protocol StateQueue: AnyObject {
     func unwatch(_ path: TreePath)
     /// Result: `changes`. After a query that wants previous values, applied events carry them until
     /// `stopLoadingPrevious`.
-    func readHistory(_ query: HistoryQuery)
+    func readRevisions(_ query: CatchUpQuery)
     func stopLoadingPrevious()
     /// Result: `leaseKeys`.
     func readLeaseKeys(_ query: LeaseKeyQuery)

@@ -2,7 +2,7 @@ import MVCC
 import V2Store
 
 /// A request to the apply thread for past events.
-package struct HistoryQuery: Sendable {
+package struct CatchUpQuery: Sendable {
     package var number: UInt64
     package var from: Int64
     /// The compaction revision for this query. A later compaction counts only once it has removed rows.
@@ -10,7 +10,7 @@ package struct HistoryQuery: Sendable {
     package var ranges: [KeyRange]
     package var wantsPrevious: Bool
     /// Set to read one piece of a large revision instead.
-    package var cursor: HistoryCursor?
+    package var cursor: RevisionCursor?
 }
 
 /// A read of the v2 tree for the apply thread.

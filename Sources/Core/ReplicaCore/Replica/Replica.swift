@@ -222,7 +222,7 @@ package final class Replica: ReplicaComponent {
         case .fetched(let message, let payloads): if !disk.isStopping { raft.step(.fetched(message, payloads)) }
         case .applied(let batch): handleApplied(batch)
         case .read(let number, let result): reads.complete(number, result)
-        case .changes(let query, let events, let next, let rest): v3Watches.handleHistory(query, events, next: next, rest: rest)
+        case .changes(let query, let events, let next, let rest): v3Watches.handleRevisions(query, events, next: next, rest: rest)
         case .leaseKeys(let query, let keys): leases.handleKeys(of: query, keys)
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
         case .watchRejected(let token, let path): v2Watches.handleRejectedLookup(token, path)

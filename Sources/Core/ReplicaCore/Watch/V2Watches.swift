@@ -66,7 +66,7 @@ package final class V2Watches: ReplicaComponent {
         if let lookup = watcher.runningLookup { lookup.cancel() } else { stateQueue.unwatch(watcher.lookup.path) }
     }
 
-    func handleLookup(_ token: WatchToken, _ path: TreePath, _ lookup: HistoryLookup, at now: UInt64) {
+    func handleLookup(_ token: WatchToken, _ path: TreePath, _ lookup: EventLookup, at now: UInt64) {
         queue.submit(bytes: lookup.bytes) { [self] in
             guard let watcher = watchers[token.number] else { return stateQueue.unwatch(path) }
             watcher.runningLookup = nil
@@ -177,7 +177,7 @@ package final class V2Watches: ReplicaComponent {
     }
 }
 
-extension HistoryLookup {
+extension EventLookup {
     /// The size of the values that it has read.
     package var bytes: Int {
         if case .event(let event) = self { event.node.value.count + (event.previous?.value.count ?? 0) } else { 0 }

@@ -62,7 +62,7 @@ final class V3WatchHub: ReplicaComponent {
     /// As of the running job. Between two jobs, every synced watcher has been sent all its events up to `current`.
     var revisions: (current: Int64, compacted: Int64)
     private(set) var counts = (watchers: 0, synced: 0, wantingPrevious: 0, wantingProgress: 0)
-    /// Whether applied events are known to carry previous values. That takes a history query.
+    /// Whether applied events are known to carry previous values. That takes a catch-up query.
     private var hasPreviousValues = false
     private let synced = IntervalTree<V3Watcher>()
     private var touched = Deque<MVCCWatchStream>()

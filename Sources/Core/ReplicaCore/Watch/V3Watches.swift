@@ -102,7 +102,7 @@ package final class V3Watches: ReplicaComponent {
         }
     }
 
-    /// Submits a job that ends by flushing the streams that it has touched, and by starting the history queries that are due.
+    /// Submits a job that ends by flushing the streams that it has touched, and by starting the catch-up queries that are due.
     private func submit(bytes: Int = 0, _ body: @escaping () -> Void) {
         queue.submit(bytes: bytes) { [self] in
             body()
@@ -167,8 +167,8 @@ package final class V3Watches: ReplicaComponent {
         catchUp.add(watcher, from: max(watcher.next, revision))
     }
 
-    func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
-        submit { [catchUp] in catchUp.handleHistory(query, events, next: next, rest: rest) }
+    func handleRevisions(_ query: CatchUpQuery, _ events: [MVCCEvent], next: Int64, rest: RevisionCursor?) {
+        submit { [catchUp] in catchUp.handleRevisions(query, events, next: next, rest: rest) }
     }
 
     /// Makes all watchers read the events that a snapshot has skipped.

@@ -13,7 +13,7 @@ final class WatchCatchUp: ReplicaComponent {
         let number: UInt64
         var watchers: [V3Watcher] = []
         /// The position in a large revision.
-        var cursor: HistoryCursor?
+        var cursor: RevisionCursor?
         /// The size of the pieces that the sinks hold. Watchers that select the same events share one copy.
         var held: (bytes: Int, bySelection: [[[UInt8]]: Int]) = (0, [:])
 
@@ -140,8 +140,8 @@ final class WatchCatchUp: ReplicaComponent {
             return true
         }
         lanes[lane].reading = group
-        stateQueue.readHistory(
-            HistoryQuery(
+        stateQueue.readRevisions(
+            CatchUpQuery(
                 number: group.number, from: min(first, hub.revisions.current + 1), compacted: compacted,
                 ranges: group.watchers.map(\.options.range), wantsPrevious: group.watchers.contains { $0.options.wantsPrevious },
                 cursor: group.cursor))
@@ -166,7 +166,7 @@ final class WatchCatchUp: ReplicaComponent {
     /// - Parameters:
     ///   - next: The first revision that is not complete.
     ///   - rest: Where to continue if that revision is read in pieces.
-    func handleHistory(_ query: HistoryQuery, _ events: [MVCCEvent], next: Int64, rest: HistoryCursor?) {
+    func handleRevisions(_ query: CatchUpQuery, _ events: [MVCCEvent], next: Int64, rest: RevisionCursor?) {
         guard let lane = lanes.firstIndex(where: { $0.reading?.number == query.number }), let group = lanes[lane].reading.take()
         else { return }
         let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)

@@ -14,8 +14,8 @@ final class WorkerQueues: LogQueue, StateQueue {
     /// Nil until the replica starts.
     var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.readPools.points) } } }
     private var prefetcher: Prefetcher?
-    /// The history queries of this tick, which share one wake-up of the apply thread.
-    private var batchedReads: [HistoryReads.Request] = []
+    /// The catch-up queries of this tick, which share one wake-up of the apply thread.
+    private var batchedReads: [CatchUpReads.Request] = []
     private let loop: any EventLoop
     private let files: DirectoryFiles
     /// Nanoseconds.
@@ -107,7 +107,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     }
 
     func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
-    func readHistory(_ query: HistoryQuery) { addToBatch(.history(query)) }
+    func readRevisions(_ query: CatchUpQuery) { addToBatch(.revisions(query)) }
     func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
     func readLeaseKeys(_ query: LeaseKeyQuery) { submit(.leaseKeys(query)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }
@@ -134,7 +134,7 @@ final class WorkerQueues: LogQueue, StateQueue {
         threads?.applyWorker.submit(item)
     }
 
-    private func addToBatch(_ read: HistoryReads.Request) {
+    private func addToBatch(_ read: CatchUpReads.Request) {
         if batchedReads.isEmpty { loop.assumeIsolated().execute(submitBatchedReads) }
         batchedReads.append(read)
         if batchedReads.count == Self.maxBatchedReads { submitBatchedReads() }
@@ -142,7 +142,7 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     private func submitBatchedReads() {
         guard !batchedReads.isEmpty else { return }
-        threads?.applyWorker.submit(.readHistory(exchange(&batchedReads, with: [])))
+        threads?.applyWorker.submit(.readRevisions(exchange(&batchedReads, with: [])))
     }
 }
 

@@ -174,7 +174,7 @@ private final class ForwardedStream: MVCCWatchSink {
     /// Whether the real sink may not accept events. The connection loop then owes a `resume`.
     var isPaused = false
     /// Sent since the last pause. The replays of one stream must not fill the queue for all others.
-    private var historyBytes = 0
+    private var replayedBytes = 0
     private let watches: ForwardedWatches
     private let number: UInt64
 
@@ -193,8 +193,8 @@ private final class ForwardedStream: MVCCWatchSink {
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
         let (positions, bytes) = watches.add(events)
         watches.end.reply(.v3Events(stream: number, watch: watch, events: positions, revision: revision))
-        if revision != nil { historyBytes += bytes }
-        if max(bytes, historyBytes) >= Self.largeDeliveryBytes { pause() }
+        if revision != nil { replayedBytes += bytes }
+        if max(bytes, replayedBytes) >= Self.largeDeliveryBytes { pause() }
     }
 
     func hold(_ events: [SharedMVCCEvent], watch: Int64) {
@@ -223,7 +223,7 @@ private final class ForwardedStream: MVCCWatchSink {
 
     /// Accepts no events until the real sink does.
     private func pause() {
-        (isPaused, historyBytes) = (true, 0)
+        (isPaused, replayedBytes) = (true, 0)
         call { $0.resumeIfAccepting() }
     }
 

@@ -74,7 +74,7 @@ struct OpenedStores: @unchecked Sendable {
         if configuration.forbidsV2Keys { try requireNoV2Keys(in: stateReader) }
         let stateMachine = try StateMachine(
             reader: stateReader, maxV2Events: configuration.maxV2Events,
-            historyBytes: EventWindow.byteLimit(quota: configuration.quotaBytes),
+            maxV2EventBytes: EventWindow.byteLimit(quota: configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.maxResponseBytes = configuration.maxResponseBytes
         stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }

@@ -10,7 +10,7 @@ import StorageFiles
 import Synchronization
 import V2Store
 
-/// The apply thread, which owns the applied state. It applies committed entries, serves v2 reads and the history queries of
+/// The apply thread, which owns the applied state. It applies committed entries, serves v2 reads and the catch-up queries of
 /// watchers, and passes full write buffers to the flush thread.
 ///
 /// All work arrives through one queue and all its own results leave through another, so the loop sees them in a consistent
@@ -29,7 +29,7 @@ final class ApplyWorker: @unchecked Sendable {
         /// Computes the end of the next slice of keys that have expired by this time.
         case expiry(Int64)
         case unwatch(TreePath)
-        case readHistory([HistoryReads.Request])
+        case readRevisions([CatchUpReads.Request])
         /// No watcher needs previous values any more.
         case stopLoadingPrevious
         case leaseKeys(LeaseKeyQuery)
@@ -66,7 +66,7 @@ final class ApplyWorker: @unchecked Sendable {
     let flushWorker: FlushWorker
     private let v2ScanWorker: V2ScanWorker
     let readPools: ReadPools
-    private let historyReads: HistoryReads
+    private let catchUpReads: CatchUpReads
     private let mailbox: LoopMailbox
     private let fail: @Sendable (StorageError) -> Never
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
@@ -127,7 +127,7 @@ final class ApplyWorker: @unchecked Sendable {
         self.fail = fail
         let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
         readPools = ReadPools(environment) { [inbox] in inbox.wake() }
-        historyReads = HistoryReads(readPools) { [inbox] in inbox.wake() }
+        catchUpReads = CatchUpReads(readPools) { [inbox] in inbox.wake() }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }
 
@@ -181,9 +181,9 @@ final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: isFlushAwaited)
         try reportExpirySlice(&messages)
         try resumeFlushWaiters(&messages)
-        try historyReads.startScans(stateMachine)
+        try catchUpReads.startScans(stateMachine)
         mailbox.post(messages)
-        historyReads.submitJobs()
+        catchUpReads.submitJobs()
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         waitForFlush()
         return isStopping
@@ -213,12 +213,12 @@ final class ApplyWorker: @unchecked Sendable {
         case .read(let listing): try read(listing, &messages)
         case .watch(let scan):
             stateMachine.watched.add(scan.path)
-            try lookUpHistory(scan, &messages)
-        case .resumeWatch(let scan): try lookUpHistory(scan, &messages)
+            try lookUpEvents(scan, &messages)
+        case .resumeWatch(let scan): try lookUpEvents(scan, &messages)
         case .unwatch(let path): stateMachine.watched.remove(path)
-        case .readHistory(let requests):
+        case .readRevisions(let requests):
             for request in requests {
-                if let message = try historyReads.handle(request, stateMachine) { append(message, to: &messages) }
+                if let message = try catchUpReads.handle(request, stateMachine) { append(message, to: &messages) }
             }
         case .stopLoadingPrevious: stateMachine.wantsPrevious = false
         case .leaseKeys(let query): try read(query, &messages)
@@ -290,12 +290,12 @@ final class ApplyWorker: @unchecked Sendable {
         if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
     }
 
-    private func lookUpHistory(_ scan: V2ScanWorker.WatchScan, _ messages: inout [LoopMessage]) throws(StorageError) {
+    private func lookUpEvents(_ scan: V2ScanWorker.WatchScan, _ messages: inout [LoopMessage]) throws(StorageError) {
         try reader.beginRead()
         let found =
             scan.since == 0
             ? .nothing
-            : try stateMachine.searchHistory(
+            : try stateMachine.searchEvents(
                 of: scan.path, recursive: scan.isRecursive, since: scan.since, maxEvents: ApplyWorker.maxLookupEvents)
         if let found {
             append(.watch(scan.token, scan.path, found, index: stateMachine.tree.index), to: &messages)
@@ -327,7 +327,7 @@ final class ApplyWorker: @unchecked Sendable {
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
             case .leaseKeys(let query) where index <= stateMachine.flushed.index:
-                inbox.submit(.readHistory([.leaseKeys(query.lease)]))
+                inbox.submit(.readRevisions([.leaseKeys(query.lease)]))
             case .leaseKeys(let query) where flushWorker.isStalled:
                 append(.leaseKeys(query, try stateMachine.keys(ofLease: query.lease)), to: &messages)
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
@@ -348,7 +348,7 @@ final class ApplyWorker: @unchecked Sendable {
         reader = try StateReader(path: statePath, as: .reader)
         let old = stateMachine
         stateMachine = try StateMachine(
-            reader: reader, maxV2Events: maxV2Events, historyBytes: stateMachine.history.maxBytes,
+            reader: reader, maxV2Events: maxV2Events, maxV2EventBytes: stateMachine.eventWindow.maxBytes,
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
         (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localMember) = (
             old.watched, old.wantsPrevious, old.localMember
@@ -365,7 +365,7 @@ final class ApplyWorker: @unchecked Sendable {
             )
         }
         done()
-        // First, so that the loop discards the results of history queries whose cursors belong to the old file.
+        // First, so that the loop discards the results of catch-up queries whose cursors belong to the old file.
         mailbox.post(exchange(&messages, with: []) + [.installed(AppliedState(stateMachine))])
         try readPools.resume(stateMachine)
     }

@@ -11,7 +11,7 @@ import V2Store
 /// compacts and vacuums the file.
 ///
 /// `@unchecked Sendable`: `store`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
-/// `isCompacting`, `isHistoryPinned`, `compactionDebt` and `vacuumPages` are confined to its thread; the rest is Sendable itself.
+/// `isCompacting`, `hasPinnedRows`, `compactionDebt` and `vacuumPages` are confined to its thread; the rest is Sendable itself.
 final class FlushWorker: @unchecked Sendable {
     enum Item: Sendable {
         case write(WriteBuffer)
@@ -70,7 +70,7 @@ final class FlushWorker: @unchecked Sendable {
     /// Whether an MVCC compaction, possibly from before a restart, may have left rows to delete.
     private var isCompacting = true
     /// Whether a read or a transfer still pins some of those rows.
-    private var isHistoryPinned = false
+    private var hasPinnedRows = false
     /// The nanoseconds of work that the compaction is still owed for the last flush.
     private var compactionDebt: Int64 = 0
     private static let maxCompactionDebt: Int64 = 1_000_000_000
@@ -269,7 +269,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Runs one step of maintenance after no item has arrived for a while.
     private func runIdleWork() throws(StorageError) {
-        if isCompacting || isHistoryPinned || eraser.awaitsCompaction(of: store) {
+        if isCompacting || hasPinnedRows || eraser.awaitsCompaction(of: store) {
             try compact()
             // Deleted rows leave free pages.
             needsVacuum = true
@@ -285,7 +285,7 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private func completeDueVacuumWaiters() {
-        let (isVacuumed, now) = (!needsVacuum && !isCompacting && !isHistoryPinned, WallClock.monotonic)
+        let (isVacuumed, now) = (!needsVacuum && !isCompacting && !hasPinnedRows, WallClock.monotonic)
         // A compaction that a reader, a transfer or a full disk holds up may take any time.
         vacuumWaiters.complete { isVacuumed || now >= $0.deadline && (!isCompacting || store.isCompacted(upTo: $0.compacted)) }
     }
@@ -294,7 +294,7 @@ final class FlushWorker: @unchecked Sendable {
         if !vacuumWaiters.isEmpty || eraser.isRunning { return 1 }
         if retriesCheckpoint { return FlushWorker.retryMilliseconds }
         if isVacuuming || isCompacting { return 1 }
-        if isHistoryPinned || eraser.isPending { return FlushWorker.retryMilliseconds }
+        if hasPinnedRows || eraser.isPending { return FlushWorker.retryMilliseconds }
         if hasCachedPages { return FlushWorker.pauseMilliseconds }
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
     }
@@ -310,7 +310,7 @@ final class FlushWorker: @unchecked Sendable {
     private func compact() throws(StorageError) {
         // The vacuum waits for transfers, and the freelist must stay short. But no download may hold up an erasure.
         if store.isFrozen, !eraser.awaitsCompaction(of: store), try store.isCompactionAheadOfVacuum() {
-            (isCompacting, isHistoryPinned) = (false, true)
+            (isCompacting, hasPinnedRows) = (false, true)
             return
         }
         let begin = WallClock.monotonic
@@ -323,10 +323,11 @@ final class FlushWorker: @unchecked Sendable {
             let compacted = store.state.revisions.compacted
             let (start, rows) = (WallClock.monotonic, store.compactedRows)
             let removable = revisionPins.claimRemovable(of: compacted)
-            isHistoryPinned = removable < compacted
+            hasPinnedRows = removable < compacted
             isCompacting = try store.compactStep(upTo: removable) { WallClock.monotonic - start > StepSize.targetNanoseconds / 2 }
             compactionReport.recordStep(
-                of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !isHistoryPinned)
+                of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !hasPinnedRows
+            )
             if isCompacting { try checkpoint(force: false) }
         } catch .diskFull {
             // The next flush triggers another attempt.
@@ -336,7 +337,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Runs one step of returning free pages and the WAL's space to the file system.
     private func vacuum() throws(StorageError) {
-        guard needsVacuum, !retriesCheckpoint, !isHistoryPinned, !store.isFrozen else { return }
+        guard needsVacuum, !retriesCheckpoint, !hasPinnedRows, !store.isFrozen else { return }
         hasCachedPages = true
         try checkpoint(force: false)
         isVacuuming = try vacuumStep(isIdle: true)

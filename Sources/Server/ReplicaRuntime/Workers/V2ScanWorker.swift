@@ -124,7 +124,7 @@ final class V2ScanWorker: @unchecked Sendable {
 
     private func serve(_ scan: WatchScan) {
         do throws(StorageError) {
-            try scanHistory(scan)
+            try scanEvents(scan)
         } catch {
             report(error)
             mailbox.post([.watchRejected(scan.token, scan.path)])
@@ -203,9 +203,9 @@ final class V2ScanWorker: @unchecked Sendable {
         return ReadResult(.listed(file), index: state.keysIndex)
     }
 
-    // MARK: History
+    // MARK: Past events
 
-    private func scanHistory(_ scan: WatchScan) throws(StorageError) {
+    private func scanEvents(_ scan: WatchScan) throws(StorageError) {
         var scan = scan
         let reader = try open()
         defer { reader.close() }
@@ -222,7 +222,7 @@ final class V2ScanWorker: @unchecked Sendable {
             try reader.events(from: scan.since) { event in
                 visited += 1
                 scan.since = event.index + 1
-                if event.matchesHistory(path: scan.path, recursive: scan.isRecursive) { found = event }
+                if event.matchesSearch(path: scan.path, recursive: scan.isRecursive) { found = event }
                 return found == nil && visited < Self.maxEventsPerTransaction
             }
             try reader.endRead()
@@ -232,7 +232,7 @@ final class V2ScanWorker: @unchecked Sendable {
         register(scan)
     }
 
-    private func postResult(_ scan: WatchScan, _ lookup: HistoryLookup, _ index: UInt64) {
+    private func postResult(_ scan: WatchScan, _ lookup: EventLookup, _ index: UInt64) {
         mailbox.postWithBackpressure([.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
     }
 }

@@ -4,9 +4,9 @@ import StorageFiles
 /// `@unchecked Sendable`: a cursor has one owner at a time. The caller of a step uses only its constants until the page arrives.
 extension ReadCursor: @unchecked Sendable {}
 
-/// A history query of unsynced watchers, as far as its changes are flushed.
-package struct DetachedHistory: Sendable {
-    let request: BufferedMVCCTable.HistoryRequest
+/// A catch-up query of unsynced watchers, as far as its changes are flushed.
+package struct DetachedCatchUp: Sendable {
+    let request: BufferedMVCCTable.RevisionRequest
 
-    package func run(on file: RevisionReader) throws(StorageError) -> HistoryChunk { try file.changes(request) }
+    package func run(on file: RevisionReader) throws(StorageError) -> RevisionChunk { try file.changes(request) }
 }

@@ -99,10 +99,10 @@ package final class RevisionReader {
     // MARK: History
 
     /// Reads flushed changes in one short transaction. Returns none if a compaction has overtaken the request.
-    func changes(_ request: BufferedMVCCTable.HistoryRequest) throws(StorageError) -> HistoryChunk {
+    func changes(_ request: BufferedMVCCTable.RevisionRequest) throws(StorageError) -> RevisionChunk {
         let transaction = try begin(reaching: request.last)
         guard let request = request.limited(by: transaction.compacted, isRetained) else { return ([], request.first, nil) }
-        var scan = BufferedMVCCTable.HistoryCollector(request)
+        var scan = BufferedMVCCTable.RevisionCollector(request)
         let first =
             if let cursor = request.cursor { cursor.change } else {
                 try rows.lastChange(upTo: request.first - 1, among: transaction.change) + 1

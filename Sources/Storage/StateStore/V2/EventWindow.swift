@@ -35,7 +35,7 @@ package struct EventWindow: Sendable {
 
     package var count: Int { sizes.count }
 
-    /// - Parameter size: The event's `historyBytes`.
+    /// - Parameter size: The event's `windowBytes`.
     mutating func append(_ size: Int) {
         sizes.append(size)
         bytes += size
@@ -47,16 +47,16 @@ package struct EventWindow: Sendable {
 }
 
 extension Event {
-    /// The event's size in the history. Based on the stored columns, so that `StateReader.history` can compute it without
+    /// The event's size in the window. Based on the stored columns, so that `StateReader.eventWindow` can compute it without
     /// decoding a row.
-    var historyBytes: Int { path.bytes.count + node.value.count + (previous?.value.count ?? 0) + Event.historyOverheadBytes }
+    var windowBytes: Int { path.bytes.count + node.value.count + (previous?.value.count ?? 0) + Event.windowOverheadBytes }
 
-    static let historyOverheadBytes = 100
+    static let windowOverheadBytes = 100
 }
 
 extension StateReader {
     /// The window over the stored events, for a v2 store at `keysIndex`.
-    package func history(maxEvents: Int, maxBytes: Int = EventWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError)
+    package func eventWindow(maxEvents: Int, maxBytes: Int = EventWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError)
         -> EventWindow
     {
         var sizes: [Int] = []

@@ -160,9 +160,9 @@ final class SimulatedApplyThread: StateQueue {
     func watch(_ lookup: V2WatchLookup) -> any Cancellable {
         submitRead { (machine) throws(StorageError) in
             machine.watched.add(lookup.path)
-            var found = HistoryLookup.nothing
+            var found = EventLookup.nothing
             if lookup.since > 0 {
-                found = try machine.searchHistory(of: lookup.path, recursive: lookup.isRecursive, since: lookup.since)
+                found = try machine.searchEvents(of: lookup.path, recursive: lookup.isRecursive, since: lookup.since)
             }
             return .watch(lookup.token, lookup.path, found, index: machine.tree.index)
         }
@@ -171,17 +171,17 @@ final class SimulatedApplyThread: StateQueue {
 
     func unwatch(_ path: TreePath) { submit { $0.stateMachine.watched.remove(path) } }
 
-    func readHistory(_ query: HistoryQuery) {
+    func readRevisions(_ query: CatchUpQuery) {
         let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
         let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
         let bug = world.settings.plantedBug
-        func post(_ found: HistoryChunk) {
+        func post(_ found: RevisionChunk) {
             let (events, next) = bug?.distort(history: found.events, next: found.next) ?? (found.events, found.next)
             loop.post(.changes(query, events, next: next, rest: found.rest))
         }
         submit { [readPool] (member) throws(StorageError) in
             let machine = member.stateMachine
-            guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else {
+            guard machine.isRevisionStored(from: query.from, cursor: query.cursor) else {
                 return post(
                     try machine.catchUp(
                         from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,

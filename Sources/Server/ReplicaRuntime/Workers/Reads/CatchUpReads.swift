@@ -12,10 +12,10 @@ import Synchronization
 /// A query is detached only when the pool is about to run it, because it then holds the events of its unflushed end.
 ///
 /// `@unchecked Sendable`: confined to the apply thread. Jobs use only the constants, which are Sendable themselves.
-final class HistoryReads: @unchecked Sendable {
+final class CatchUpReads: @unchecked Sendable {
     enum Request: Sendable {
-        /// Reads the history for a group of unsynced watchers.
-        case history(HistoryQuery)
+        /// Reads past revisions for a group of unsynced watchers.
+        case revisions(CatchUpQuery)
         /// Lists the keys of a large lease. All entries that were applied before the request are flushed.
         case leaseKeys(Int64)
     }
@@ -29,12 +29,12 @@ final class HistoryReads: @unchecked Sendable {
     private var newScans: [ReadPool.Job] = []
 
     private static let maxRunningScans = 8
-    /// The limits for one history query, after which other work runs.
-    private static let maxHistoryEvents = 4096
-    private static let maxHistoryBytes = 1 << 20
-    private static let shortHistoryRevisions: Int64 = 64
+    /// The limits for one catch-up query, after which other work runs.
+    private static let maxQueryEvents = 4096
+    private static let maxQueryBytes = 1 << 20
+    private static let shortCatchUpRevisions: Int64 = 64
     /// A larger revision is read in pieces.
-    private static let historyPieceLimit = RangeLimit(keys: ApplyWorker.largeDeletionLimit.keys, bytes: 8 << 20)
+    private static let revisionPieceLimit = RangeLimit(keys: ApplyWorker.largeDeletionLimit.keys, bytes: 8 << 20)
 
     init(_ pools: ReadPools, wakeApplyThread: @escaping @Sendable () -> Void) {
         self.pools = pools
@@ -43,8 +43,10 @@ final class HistoryReads: @unchecked Sendable {
 
     /// Returns the result if there is one already.
     func handle(_ request: Request, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
-        if case .history(let query) = request {
-            guard machine.isHistoryStored(from: query.from, cursor: query.cursor) else { return try readHistory(query, machine) }
+        if case .revisions(let query) = request {
+            guard machine.isRevisionStored(from: query.from, cursor: query.cursor) else {
+                return try readRevisions(query, machine)
+            }
             if query.wantsPrevious { machine.wantsPrevious = true }
         }
         waitingScans.append(request)
@@ -67,14 +69,14 @@ final class HistoryReads: @unchecked Sendable {
 
     private func start(_ request: Request, _ machine: StateMachine) throws(StorageError) {
         switch request {
-        case .history(let query):
-            let history = machine.detachCatchUp(
+        case .revisions(let query):
+            let catchUp = machine.detachCatchUp(
                 from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
-                maxChanges: Self.maxHistoryEvents,
-                maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted)
+                maxChanges: Self.maxQueryEvents,
+                maxBytes: Self.maxQueryBytes, pieceLimit: Self.revisionPieceLimit, compacted: query.compacted)
             let buffered = try bufferedRest(of: query, machine)
             startScan { (file) throws(StorageError) in
-                let found = try history.run(on: file)
+                let found = try catchUp.run(on: file)
                 if let buffered, found.rest == nil, found.next == buffered.from {
                     return .changes(query, found.events + buffered.events, next: buffered.next, rest: nil)
                 }
@@ -102,24 +104,24 @@ final class HistoryReads: @unchecked Sendable {
         newScans.append(job)
     }
 
-    /// The unflushed end of a short history, which etcd would send in one response with its start.
-    private func bufferedRest(of query: HistoryQuery, _ machine: StateMachine) throws(StorageError) -> (
+    /// The unflushed end of a short catch-up, which etcd would send in one response with its start.
+    private func bufferedRest(of query: CatchUpQuery, _ machine: StateMachine) throws(StorageError) -> (
         from: Int64, events: [MVCCEvent], next: Int64
     )? {
         let (stored, current) = (machine.storedRevision, machine.revisions.current)
-        guard query.cursor == nil, stored < current, current - query.from < Self.shortHistoryRevisions else { return nil }
+        guard query.cursor == nil, stored < current, current - query.from < Self.shortCatchUpRevisions else { return nil }
         var rest = query
         rest.from = stored + 1
-        guard case .changes(_, let events, let next, nil) = try readHistory(rest, machine) else { return nil }
+        guard case .changes(_, let events, let next, nil) = try readRevisions(rest, machine) else { return nil }
         return (rest.from, events, next)
     }
 
-    /// The rest of the history is in the write buffers, and its result is ordered with the applied entries.
-    private func readHistory(_ query: HistoryQuery, _ machine: StateMachine) throws(StorageError) -> LoopMessage {
+    /// The remaining revisions are in the write buffers, and the result is ordered with the applied entries.
+    private func readRevisions(_ query: CatchUpQuery, _ machine: StateMachine) throws(StorageError) -> LoopMessage {
         let found = try machine.catchUp(
             from: query.from, cursor: query.cursor, in: query.ranges, wantsPrevious: query.wantsPrevious,
-            maxChanges: Self.maxHistoryEvents,
-            maxBytes: Self.maxHistoryBytes, pieceLimit: Self.historyPieceLimit, compacted: query.compacted,
+            maxChanges: Self.maxQueryEvents,
+            maxBytes: Self.maxQueryBytes, pieceLimit: Self.revisionPieceLimit, compacted: query.compacted,
             isRetained: pools.pins.isAvailable)
         return .changes(query, found.events, next: found.next, rest: found.rest)
     }

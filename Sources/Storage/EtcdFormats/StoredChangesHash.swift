@@ -2,7 +2,7 @@ import Codec
 import EtcdProto
 
 /// The hash that etcd's HashKV reports for a database: the CRC-32C of the stored changes up to a revision.
-package struct HistoryHash {
+package struct StoredChangesHash {
     private let file: BoltFile
     package let latestRevision: Int64
     /// The compaction revision; 0 if the store was never compacted.

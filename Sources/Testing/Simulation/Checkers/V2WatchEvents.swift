@@ -1,7 +1,7 @@
 import V2Store
 
 /// All v2 events of a run, against which the v2 watches are checked. The workload has no directories and no hidden keys.
-package struct V2WatchHistory {
+package struct V2WatchEvents {
     /// Ordered by index.
     private var events: [Event] = []
 

@@ -4,11 +4,11 @@ import SQLite
 import StorageFiles
 
 /// Events from the history, the first revision that is not complete, and the position in it if it is read in pieces.
-package typealias HistoryChunk = (events: [MVCCEvent], next: Int64, rest: HistoryCursor?)
+package typealias RevisionChunk = (events: [MVCCEvent], next: Int64, rest: RevisionCursor?)
 
 extension BufferedMVCCTable {
     /// The bounds and limits of one history read.
-    struct HistoryRequest {
+    struct RevisionRequest {
         var first: Int64
         var last: Int64
         var ranges: [KeyRange]
@@ -20,10 +20,10 @@ extension BufferedMVCCTable {
         var maxBytes: Int
         /// The limits within one revision. A larger one is read in pieces, by requests with a `cursor`.
         var pieceLimit = RangeLimit.none
-        var cursor: HistoryCursor?
+        var cursor: RevisionCursor?
 
         /// The request as an open transaction with this compaction revision can serve it; nil if its first rows may be gone.
-        func limited(by storedCompaction: Int64, _ isRetained: (Int64) -> Bool) -> HistoryRequest? {
+        func limited(by storedCompaction: Int64, _ isRetained: (Int64) -> Bool) -> RevisionRequest? {
             var request = self
             if storedCompaction > compacted, !isRetained(compacted) { request.compacted = storedCompaction }
             return first >= request.compacted ? request : nil
@@ -31,8 +31,8 @@ extension BufferedMVCCTable {
     }
 
     /// The progress and results of a history read.
-    struct HistoryCollector {
-        let request: HistoryRequest
+    struct RevisionCollector {
+        let request: RevisionRequest
         var events: [MVCCEvent] = []
         /// The union of the requested ranges: disjoint and in order.
         private(set) var ranges: [KeyRange] = []
@@ -45,14 +45,14 @@ extension BufferedMVCCTable {
         private(set) var next: Int64?
 
         /// Where to continue if revision `next` has reached `pieceLimit`.
-        private(set) var rest: HistoryCursor?
+        private(set) var rest: RevisionCursor?
         /// The first change of `revision`, and the progress before it.
         private var revisionStart: (change: Int64, scanned: Int, bytes: Int, events: Int) = (0, 0, 0, 0)
 
         /// A short history arrives in one response, as in etcd, however slow the read is.
         private static let minChanges = 64
 
-        init(_ request: HistoryRequest) {
+        init(_ request: RevisionRequest) {
             self.request = request
             for range in request.ranges.sorted(by: { $0.start.compareBytes(to: $1.start) < 0 }) where !range.isEmpty {
                 ranges.append(ranges.last?.contains(range.start) == true ? ranges.removeLast().spanning(range) : range)
@@ -80,10 +80,10 @@ extension BufferedMVCCTable {
                 next = revision
                 if let cursor = request.cursor {
                     let (end, key) = position ?? (cursor.deletionEnd, cursor.key)
-                    rest = HistoryCursor(revision: revision, change: change, deletionEnd: end, key: key)
+                    rest = RevisionCursor(revision: revision, change: change, deletionEnd: end, key: key)
                 } else {
                     events.removeSubrange(revisionStart.events...)
-                    if revisionStart.scanned == 0 { rest = HistoryCursor(revision: revision, change: revisionStart.change) }
+                    if revisionStart.scanned == 0 { rest = RevisionCursor(revision: revision, change: revisionStart.change) }
                 }
                 return false
             }
@@ -132,12 +132,12 @@ extension BufferedMVCCTable {
 
     /// - Returns: The events, and the revision to resume from. With a cursor in the request, the events are one piece of its
     ///   revision. Otherwise they are whole revisions, and there are none if `rest` is set.
-    func changes(_ request: HistoryRequest, isRetained: (Int64) -> Bool = { _ in false }) throws(StorageError) -> HistoryChunk {
+    func changes(_ request: RevisionRequest, isRetained: (Int64) -> Bool = { _ in false }) throws(StorageError) -> RevisionChunk {
         guard request.first <= request.last else { return ([], request.first, nil) }
         return try reader.withSnapshot { () throws(StorageError) in
             let stored = try rows.counters()
             guard let request = request.limited(by: stored.compacted, isRetained) else { return ([], request.first, nil) }
-            var scan = HistoryCollector(request)
+            var scan = RevisionCollector(request)
             let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
             // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
             let buffers = try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
@@ -160,7 +160,7 @@ extension BufferedMVCCTable {
         }
     }
 
-    private func read(_ change: MVCCChange, _ number: Int64, _ scan: inout HistoryCollector) throws(StorageError) {
+    private func read(_ change: MVCCChange, _ number: Int64, _ scan: inout RevisionCollector) throws(StorageError) {
         guard scan.admits(change.revision, change: number), scan.matches(change.key.bytes) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: change.revision, version: change.version)
         scan.append(
@@ -168,7 +168,7 @@ extension BufferedMVCCTable {
     }
 
     /// Derives the events of a tombstone that is not flushed from the state before it, for the watched keys only.
-    private func read(_ tombstone: RangeTombstone, _ scan: inout HistoryCollector) throws(StorageError) {
+    private func read(_ tombstone: RangeTombstone, _ scan: inout RevisionCollector) throws(StorageError) {
         let revision = tombstone.deletion.revision
         let watched = scan.ranges.compactMap(tombstone.deletion.range.intersection)
         let unread = KeyRange(scan.firstUnreadKey(at: tombstone.first), .open)

@@ -6,7 +6,7 @@ import Testing
 import V2Store
 
 @Suite("v2 event history for watches with a waitIndex")
-struct HistoryTests {
+struct EventWindowTests {
     private let directory: TemporaryDirectory
 
     init() throws { directory = try TemporaryDirectory() }
@@ -22,9 +22,9 @@ struct HistoryTests {
             LogEntry(index: index, term: 1, payload: CommandCodec.encode(command, time: 5, client: [], request: 1)))
     }
 
-    private func searchHistory(_ fixture: StateFixture, _ path: TreePath, recursive: Bool = false, since: UInt64) throws -> String
+    private func searchEvents(_ fixture: StateFixture, _ path: TreePath, recursive: Bool = false, since: UInt64) throws -> String
     {
-        switch try fixture.stateMachine.searchHistory(of: path, recursive: recursive, since: since) {
+        switch try fixture.stateMachine.searchEvents(of: path, recursive: recursive, since: since) {
         case .event(let event): "\(event.action) \(event.path.text) \(event.index)"
         case .nothing: "nothing"
         case .cleared(let oldest): "cleared \(oldest)"
@@ -44,10 +44,10 @@ struct HistoryTests {
             for since: UInt64 in 1...50 {
                 let next = since + (8 - since % 5) % 5
                 let expected = since < oldest ? "cleared \(oldest)" : next > 50 ? "nothing" : "set /k3 \(next)"
-                #expect(try searchHistory(fixture, "/k3", since: since) == expected, "since \(since), \(context)")
+                #expect(try searchEvents(fixture, "/k3", since: since) == expected, "since \(since), \(context)")
             }
-            #expect(try searchHistory(fixture, "/k3", since: 51) == "nothing", "\(context)")
-            #expect(try searchHistory(fixture, "/k3", since: .max) == "nothing", "\(context)")
+            #expect(try searchEvents(fixture, "/k3", since: 51) == "nothing", "\(context)")
+            #expect(try searchEvents(fixture, "/k3", since: .max) == "nothing", "\(context)")
         }
         try check("in both buffers and the database")
         try fixture.restart()
@@ -62,14 +62,14 @@ struct HistoryTests {
         for _ in 1...30 { try apply(small, .set, "/k") }
         try small.close()
         let large = try StateFixture(path, maxV2Events: 1_000_000)
-        #expect(try searchHistory(large, "/k", since: 20) == "cleared 21")
-        #expect(try searchHistory(large, "/k", since: 21) == "set /k 21")
+        #expect(try searchEvents(large, "/k", since: 20) == "cleared 21")
+        #expect(try searchEvents(large, "/k", since: 21) == "set /k 21")
         for _ in 31...60 { try apply(large, .set, "/k") }
-        #expect(try searchHistory(large, "/k", since: 21) == "set /k 21")
+        #expect(try searchEvents(large, "/k", since: 21) == "set /k 21")
         try large.close()
         let smaller = try StateFixture(path, maxV2Events: 5)
-        #expect(try searchHistory(smaller, "/k", since: 55) == "cleared 56")
-        #expect(try searchHistory(smaller, "/k", since: 56) == "set /k 56")
+        #expect(try searchEvents(smaller, "/k", since: 55) == "cleared 56")
+        #expect(try searchEvents(smaller, "/k", since: 56) == "set /k 56")
     }
 
     @Test("A window of 1,000 events, as in etcd, and one of a million give the same results", arguments: [1_000, 1_000_000])
@@ -80,12 +80,12 @@ struct HistoryTests {
             if number % 700 == 0 { try fixture.flush() }
         }
         let oldest = UInt64(max(1, 3000 - maxV2Events + 1))
-        #expect(try searchHistory(fixture, "/rare", since: oldest) == "set /rare 2500")
-        #expect(try searchHistory(fixture, "/", recursive: true, since: oldest) == "set /k\(oldest % 7) \(oldest)")
-        if oldest > 1 { #expect(try searchHistory(fixture, "/rare", since: oldest - 1) == "cleared \(oldest)") }
+        #expect(try searchEvents(fixture, "/rare", since: oldest) == "set /rare 2500")
+        #expect(try searchEvents(fixture, "/", recursive: true, since: oldest) == "set /k\(oldest % 7) \(oldest)")
+        if oldest > 1 { #expect(try searchEvents(fixture, "/rare", since: oldest - 1) == "cleared \(oldest)") }
         try fixture.restart()
-        #expect(try searchHistory(fixture, "/rare", since: oldest) == "set /rare 2500")
-        if maxV2Events > 3000 { #expect(try searchHistory(fixture, "/k1", since: 1) == "set /k1 1") }
+        #expect(try searchEvents(fixture, "/rare", since: oldest) == "set /rare 2500")
+        if maxV2Events > 3000 { #expect(try searchEvents(fixture, "/k1", since: 1) == "set /k1 1") }
     }
 
     @Test(
@@ -101,15 +101,15 @@ struct HistoryTests {
         try apply(fixture, .delete, "/d") { $0.isRecursive = true }  // 5
         try apply(fixture, .set, "/other")  // 6
         for location in ["in memory", "in the file"] {
-            #expect(try searchHistory(fixture, "/d", recursive: true, since: 1) == "set /d/_hidden/x 1", "\(location)")
-            #expect(try searchHistory(fixture, "/d", recursive: false, since: 1) == "delete /d 5", "\(location)")
+            #expect(try searchEvents(fixture, "/d", recursive: true, since: 1) == "set /d/_hidden/x 1", "\(location)")
+            #expect(try searchEvents(fixture, "/d", recursive: false, since: 1) == "delete /d 5", "\(location)")
             #expect(
-                try searchHistory(fixture, "/d/plain", since: 3) == "delete /d 5",
+                try searchEvents(fixture, "/d/plain", since: 3) == "delete /d 5",
                 "neither the refresh nor the version, \(location)")
-            #expect(try searchHistory(fixture, "/d/never/was", since: 3) == "delete /d 5", "\(location)")
-            #expect(try searchHistory(fixture, "/d2", since: 3) == "delete /d 5", "etcd compares string prefixes, \(location)")
-            #expect(try searchHistory(fixture, "/e", since: 1) == "nothing", "\(location)")
-            #expect(try searchHistory(fixture, "/", recursive: true, since: 6) == "set /other 6", "\(location)")
+            #expect(try searchEvents(fixture, "/d/never/was", since: 3) == "delete /d 5", "\(location)")
+            #expect(try searchEvents(fixture, "/d2", since: 3) == "delete /d 5", "etcd compares string prefixes, \(location)")
+            #expect(try searchEvents(fixture, "/e", since: 1) == "nothing", "\(location)")
+            #expect(try searchEvents(fixture, "/", recursive: true, since: 6) == "set /other 6", "\(location)")
             try fixture.restart()
         }
     }
@@ -161,20 +161,20 @@ struct HistoryTests {
                 expected = "nothing"
             } else if since < oldest {
                 expected = "cleared \(oldest)"
-            } else if let event = events.first(where: { $0.index >= since && $0.matchesHistory(path: path, recursive: recursive) }
+            } else if let event = events.first(where: { $0.index >= since && $0.matchesSearch(path: path, recursive: recursive) }
             ) {
                 expected = "\(event.action) \(event.path.text) \(event.index)"
             } else {
                 expected = "nothing"
             }
             #expect(
-                try searchHistory(fixture, path, recursive: recursive, since: since) == expected, "seed \(seed), step \(step)")
+                try searchEvents(fixture, path, recursive: recursive, since: since) == expected, "seed \(seed), step \(step)")
         }
     }
 }
 
 @Suite("v2 event history, limited by size")
-struct HistoryBytesTests {
+struct EventWindowBytesTests {
     private let directory: TemporaryDirectory
 
     init() throws { directory = try TemporaryDirectory() }
@@ -187,7 +187,7 @@ struct HistoryBytesTests {
     }
 
     private func cleared(_ stateMachine: StateMachine, since: UInt64) throws -> UInt64? {
-        if case .cleared(let oldest) = try stateMachine.searchHistory(of: "/k", recursive: false, since: since) {
+        if case .cleared(let oldest) = try stateMachine.searchEvents(of: "/k", recursive: false, since: since) {
             oldest
         } else {
             nil
@@ -199,13 +199,13 @@ struct HistoryBytesTests {
         let path = directory.file("tree.db")
         let store = try StateWriter(path, maxV2Events: 1000)
         func open() throws -> StateMachine {
-            try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 1000, historyBytes: 100_000)
+            try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 1000, maxV2EventBytes: 100_000)
         }
         var stateMachine = try open()
         var oldest: [UInt64] = []
         for number in 1...60 {
             try apply(stateMachine, bytes: number == 40 ? 300_000 : 4_000)
-            oldest.append(stateMachine.history.oldest)
+            oldest.append(stateMachine.eventWindow.oldest)
             if number % flushEvery == 0 {
                 try stateMachine.flush(to: store)
                 if number % 7 == 0 { stateMachine = try open() }
@@ -216,13 +216,13 @@ struct HistoryBytesTests {
         // previous value.
         #expect(oldest[..<12].allSatisfy { $0 == 1 } && oldest[12] == 2 && oldest[38] == 28)
         #expect(oldest[39] == 40 && oldest[40] == 41 && oldest[41] == 42 && oldest[53] == 43)
-        #expect(stateMachine.history.oldest == 49 && stateMachine.history.count == 12)
+        #expect(stateMachine.eventWindow.oldest == 49 && stateMachine.eventWindow.count == 12)
         #expect(try cleared(stateMachine, since: 48) == 49)
         #expect(try cleared(stateMachine, since: 49) == nil)
         let reader = try StateReader(path: path, as: .reader)
         #expect(try reader.eventRange() == (12, 49, 60))
         stateMachine = try open()
-        #expect(stateMachine.history.oldest == 49)
+        #expect(stateMachine.eventWindow.oldest == 49)
         #expect(try cleared(stateMachine, since: 48) == 49)
     }
 
@@ -235,8 +235,8 @@ struct HistoryBytesTests {
         for _ in 1...50 { try apply(before, bytes: 4_000) }
         try before.flush(to: store)
         #expect(try reader.eventRange().count == 50)
-        let after = try StateMachine(reader: reader, maxV2Events: 1000, historyBytes: 100_000)
-        #expect(after.history.oldest == 39)
+        let after = try StateMachine(reader: reader, maxV2Events: 1000, maxV2EventBytes: 100_000)
+        #expect(after.eventWindow.oldest == 39)
         try apply(after, bytes: 1)
         try after.flush(to: store)
         #expect(try reader.eventRange().first == 40)
