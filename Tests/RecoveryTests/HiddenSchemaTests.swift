@@ -70,6 +70,19 @@ struct HiddenSchemaTests {
         #expect(found.check.count == 2, "\(found.check)")
     }
 
+    /// SQLite uses the first row of a name. The view fails if it runs.
+    @Test func viewBehindASecondRowOfTheMigrationsTableDoesNotRun() throws {
+        let member = try MemberFixture(scratch("d"), [MemberFixture.add(1)], commit: 1, applied: 1)
+        _ = try Backup.make(of: member.path, to: scratch("backup"))
+        let table = "'table', 'schema_migrations', 'schema_migrations', 2, 'CREATE TABLE IF NOT EXISTS schema_migrations(number)'"
+        try forge(
+            scratch("backup"),
+            "DROP TABLE schema_migrations; CREATE VIEW schema_migrations AS SELECT abs(-9223372036854775807 - 1) AS number; "
+                + Self.insert + "(\(table))")
+        let error = try #require(throws: StorageError.self) { try BackupFile.verify(scratch("backup")) }
+        #expect(error.description.contains("the schema, table schema_migrations"), "\(error)")
+    }
+
     @Test func analyzeStatisticsAreAccepted() throws {
         let found = try errors(after: "ANALYZE")
         #expect((found.copies + found.start).allSatisfy { $0 == nil } && found.check.isEmpty, "\(found)")

@@ -20,6 +20,7 @@ final class RecordingDirectory {
     init(_ path: String) throws {
         files = DataDirectory(path: path)
         try files.requireUsable()
+        try files.requireSupportedFormat()
         try FileOperations.makeDurableDirectory(files.path)
         descriptor = open(files.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot open \(path)", errno) }

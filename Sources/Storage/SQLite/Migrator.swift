@@ -19,6 +19,10 @@ package struct Migration: Hashable, Sendable {
 
 /// Migrates a database up to a format, and rejects one whose schema is newer than this program.
 package enum Migrator {
+    /// The table that records the migrations. No release may change it, because it is read before the schema is known.
+    package static let tableDefinition =
+        "schema_migrations(\n    number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT"
+
     /// The number of the latest applied migration; 0 for an empty file.
     package static func version(of connection: Connection) throws(StorageError) -> Int {
         let exists =
@@ -34,7 +38,13 @@ package enum Migrator {
         let applicationID = try connection.integer("PRAGMA application_id") ?? 0
         guard found != 0 else { return 0 }
         guard let first = catalogue.first, applicationID == first.applicationID, found >= first.number else {
-            throw unknownFormat(of: connection.path, applicationID: applicationID)
+            guard let own = catalogue.first(where: { $0.number == found }) else {
+                throw unknownFormat(of: connection.path, applicationID: applicationID)
+            }
+            // No checksum covers the header of the log.
+            throw .rejected(
+                "\(connection.path) has an unknown format: its application ID is \(applicationID). If etclite wrote the file, "
+                    + "run: sqlite3 \(connection.path) 'PRAGMA application_id = \(own.applicationID)'")
         }
         let known = catalogue.last?.number ?? 0
         guard found <= known else { throw .newerFormat("\(connection.path) has a newer format, with schema number \(found)") }
@@ -67,11 +77,7 @@ package enum Migrator {
 
     /// Runs and records a migration in the caller's transaction.
     package static func apply(_ migration: Migration, to connection: Connection) throws(StorageError) {
-        try connection.execute(
-            """
-            CREATE TABLE IF NOT EXISTS schema_migrations(
-                number INTEGER PRIMARY KEY, title TEXT NOT NULL, applied TEXT NOT NULL) STRICT
-            """)
+        try connection.execute("CREATE TABLE IF NOT EXISTS " + tableDefinition)
         try connection.execute(migration.sql)
         try connection.execute("PRAGMA application_id = \(migration.applicationID)")
         // A second copy of the number, for salvage. The upper half, "et", tells it from a value that an operator has set.

@@ -12,7 +12,10 @@ struct ReleaseCandidateTests {
         let before = try files.run(listing).text
         let server = try Server(spawning: files.directory("clean"))
         #expect(server.child.wait(seconds: 60) == .exit(1) && server.log.contains("etcliteutl restore"), "\(server.log)")
-        for command in ["check clean", "ls clean", "backup clean new.db", "salvage clean --into new", "ls backup.db"] {
+        for command in [
+            "check clean", "ls clean", "backup clean new.db", "salvage clean --into new", "ls backup.db",
+            "record --endpoints 127.0.0.1:1 --data-dir clean",
+        ] {
             let run = try files.run("etcliteutl \(command) 2>&1")
             #expect(!run.succeeded && run.text.contains("1.0.0-rc.1"), "\(command): \(run.text)")
         }

@@ -19,13 +19,11 @@ extension Schema {
         _ connection: Connection, _ catalogue: [Migration], allowing: Set<String> = []
     ) throws(StorageError) -> Difference {
         let found = try SchemaObject.all(in: connection)
-        guard let migrations = found.first(where: { $0.label == migrationsTable }) else {
+        guard found.contains(where: { $0.label == migrationsTable }) else {
             throw .rejected("\(connection.path) is a SQLite file, but not an etclite database: it has no table schema_migrations")
         }
-        // This table is read next. A virtual table with its name could run a view.
-        guard migrations.sql.starts(with: "CREATE TABLE ".utf8) else { return Difference(mismatched: [migrationsTable]) }
-        let version: Int
-        version = try Migrator.requireKnown(connection, catalogue)
+        guard canReadVersion(found) else { return Difference(mismatched: [migrationsTable]) }
+        let version = try Migrator.requireKnown(connection, catalogue)
         guard let latest = catalogue.last(where: { $0.number == version }) else {
             throw .rejected("\(connection.path): schema number \(version) is not valid for this kind of file")
         }

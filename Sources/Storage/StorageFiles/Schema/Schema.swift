@@ -15,6 +15,15 @@ package enum Schema {
     /// The `FormatVersion` of a state database with this schema number; nil if the number is unknown.
     package static func format(ofState number: Int) -> Int? { state.first { $0.number == number }?.format }
 
+    /// Whether `schema_migrations` is our table and nothing else. A view, a virtual table or a generated column of that name would run
+    /// the file's own SQL.
+    static func canReadVersion(_ objects: [SchemaObject]) -> Bool {
+        let name = "schema_migrations"
+        let ours = SchemaObject(type: "table", name: name, table: name, sql: Array("CREATE TABLE \(Migrator.tableDefinition)".utf8))
+        let found = objects.filter { $0.name.lowercased() == name }
+        return found.count == 1 && found[0].isEquivalent(to: ours)
+    }
+
     /// Rejects a database whose application ID or schema number is not in `catalogue`, without writing anything.
     ///
     /// Reading a WAL would change its `-shm` file, so only the main file is read. Whatever else is wrong with it is reported when it
@@ -23,10 +32,7 @@ package enum Schema {
         guard (try? FileOperations.requireFile(path, followLinks: true)) != nil, let file = try? Connection(path, as: .immutable)
         else { return }
         defer { file.close() }
-        // A view or a virtual table of that name would run the file's own SQL.
-        guard let objects = try? SchemaObject.all(in: file).filter({ $0.name.lowercased() == "schema_migrations" }),
-            objects.count == 1, objects[0].sql.starts(with: "CREATE TABLE ".utf8)
-        else { return }
+        guard let objects = try? SchemaObject.all(in: file), canReadVersion(objects) else { return }
         do {
             try Migrator.requireKnown(file, catalogue)
         } catch {
