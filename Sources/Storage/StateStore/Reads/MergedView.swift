@@ -134,7 +134,7 @@ final class MergedView: MVCCView {
         if buffers.hasTombstone(in: range, after: stored.current, at: point) { return try countByMerging(range, at: point) }
         let next = try rows.key(atOffset: RangeCountIndex.keysPerBucket, in: range)
         let (bucket, rest) = next.map { (KeyRange(range.start, .before($0)), [KeyRange($0, range.end)]) } ?? (range, [])
-        let keys = try next != nil ? RangeCountIndex.keysPerBucket : try rows.count(range)
+        let keys = next != nil ? RangeCountIndex.keysPerBucket : try rows.count(range)
         counts.add(BucketCounts.Bucket(range: bucket, keys: keys, storedRevision: stored.current))
         guard stored.current > point.revision else {
             return (keys + buffers.addedKeys(in: bucket, after: stored.current, at: point), rest)
