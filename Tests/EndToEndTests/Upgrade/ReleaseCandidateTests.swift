@@ -39,7 +39,7 @@ struct ReleaseCandidateTests {
 
     @Test(arguments: [
         "CREATE TRIGGER later AFTER UPDATE ON backup BEGIN SELECT 1; END",
-        "UPDATE v3_permissions SET type = 'readwrite'", "DELETE FROM newest", "ALTER TABLE backup ADD more",
+        "UPDATE v3_permissions SET type = 'readwrite'", "DELETE FROM newest", "ALTER TABLE backup ADD more INT",
     ])
     func alteredBackupIsRejected(edit: String) throws {
         let file = try Connection(files.directory("backup.db"), as: .scratch)

@@ -78,7 +78,7 @@ struct SnapshotTests {
         arguments: [
             "UPDATE backup SET applied_index = 91", "UPDATE backup SET applied_term = 1", "UPDATE backup SET log_checksum = -1",
             "UPDATE backup SET log_checksum = NULL",
-            "UPDATE backup SET state_hash = '00'", "UPDATE backup SET schema = 2", "UPDATE state SET keys_index = 7",
+            "UPDATE backup SET state_hash = '00'", "UPDATE backup SET schema = 3", "UPDATE state SET keys_index = 7",
             "UPDATE nodes SET value = 'x' WHERE name = '7'", "DELETE FROM nodes WHERE name = '7'",
             "UPDATE backup SET nodes = nodes + 1", "DELETE FROM backup", "DROP TABLE backup",
             "CREATE TRIGGER trap AFTER INSERT ON nodes BEGIN DELETE FROM nodes; END", "CREATE TABLE extra(x)",

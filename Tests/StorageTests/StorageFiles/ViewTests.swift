@@ -14,7 +14,8 @@ struct ViewTests {
 
     /// `tools/test-sqlite-versions` repeats this with the oldest and the newest SQLite.
     @Test func documentedLookupsUseAnIndex() throws {
-        let guide = String(decoding: try Files.read(Golden.root + "/../../docs/sql.md"), as: UTF8.self)
+        let repository = Golden.root + "/../../"
+        let guide = String(decoding: try Files.read(repository + "docs/sql.md"), as: UTF8.self)
         let queries = guide.split(separator: "\n").filter { $0.hasPrefix("select ") }
         #expect(queries.count == 5)
         let state = try makeDatabase(Schema.state)
