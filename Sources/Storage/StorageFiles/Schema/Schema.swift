@@ -19,7 +19,8 @@ package enum Schema {
     /// the file's own SQL.
     static func canReadVersion(_ objects: [SchemaObject]) -> Bool {
         let name = "schema_migrations"
-        let ours = SchemaObject(type: "table", name: name, table: name, sql: Array("CREATE TABLE \(Migrator.tableDefinition)".utf8))
+        let ours = SchemaObject(
+            type: "table", name: name, table: name, sql: Array("CREATE TABLE \(Migrator.tableDefinition)".utf8))
         let found = objects.filter { $0.name.lowercased() == name }
         return found.count == 1 && found[0].isEquivalent(to: ours)
     }
