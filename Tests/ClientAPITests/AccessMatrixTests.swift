@@ -48,8 +48,8 @@ private struct Setting: Sendable {
             User(name: root, password: two), User(name: ann, password: two, roles: [all]),
             User(name: Array("admin".utf8), password: two, roles: [root]),
         ]
-        replica.authStore = V2AuthStore(
-            isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)], v3: ranges)
+        replica.authStores = AuthStores(
+            v2: V2AuthStore(isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)]), v3: ranges)
         for (user, secret) in Self.secrets { replica.tokens[SimpleToken.digest(Array(secret.utf8))] = Array(user.utf8) }
     }
 }

@@ -21,7 +21,7 @@ struct BulkWorkTests {
         try server.onLoop { replica in
             let root = Array("root".utf8)
             for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root)] {
-                _ = replica.authStore.v3.apply(command)
+                _ = replica.authStores.v3.apply(command)
             }
             replica.changeV3Auth(.enable, client: []) { _ in }
         }
@@ -62,7 +62,7 @@ struct BulkWorkTests {
     func v2UsersWithMoreRolesThanFitInMemoryAreAnError(path: String) throws {
         try server.onLoop { replica in
             let patterns = (0..<600).map { Array("/\($0)".utf8) + AuthName(repeating: 97, count: 4000) }
-            replica.authStore = V2AuthStore(
+            replica.authStores.v2 = V2AuthStore(
                 isEnabled: false,
                 users: [User(name: Array("u".utf8), password: [1], roles: Array(repeating: [114], count: 1000))],
                 roles: [Role(name: [114], permissions: Permissions(read: patterns, write: patterns))])

@@ -76,7 +76,7 @@ struct CrossAPIAccessTests {
         client.send(APIServer.request("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"mine"}"#))
         try #require(try server.eventually { $0.store.heldCatchUps?.count == 1 })
         try server.onLoop { replica in
-            replica.authStore.v3 = V3AuthStore(isEnabled: true, revision: 2, users: [], roles: [])
+            replica.authStores.v3 = V3AuthStore(isEnabled: true, revision: 2, users: [], roles: [])
             replica.store.heldCatchUps?.removeFirst()(nil)
         }
         #expect(try client.receiveResponse().status == 401)

@@ -261,14 +261,14 @@ final class FakeReplica: ReplicaBackend {
         }
     }
 
-    var authStore = V2AuthStore() { didSet { authVersion += 1 } }
+    var authStores = AuthStores() { didSet { authVersion += 1 } }
     private(set) var authVersion: UInt64 = 0
-    var isV2AuthEnabled: Bool { authStore.isEnabled }
+    var isV2AuthEnabled: Bool { authStores.v2.isEnabled }
     var onAuthChange: (() -> Void)?
 
     func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {
         clients.append(client)
-        switch authStore.apply(command) {
+        switch authStores.v2.apply(command) {
         case .success(let outcome):
             onAuthChange?()
             completion(.done(outcome))
@@ -281,7 +281,7 @@ final class FakeReplica: ReplicaBackend {
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
         clients.append(client)
         if case .logIn = command {} else { guard v3AuthStore.isRoot(Requester(client).user) else { return completion(.denied) } }
-        switch authStore.v3.apply(command) {
+        switch authStores.v3.apply(command) {
         case .success(let outcome):
             if case .loggedIn(let user, let digest) = outcome { tokens[digest] = user.name }
             onAuthChange?()
@@ -311,8 +311,8 @@ final class ReleaseCounter: Sendable {
 }
 
 extension FakeReplica: AuthBackend {
-    var v3AuthStore: V3AuthStore { authStore.v3 }
-    var isV3AuthEnabled: Bool { authStore.v3.isEnabled }
+    var v3AuthStore: V3AuthStore { authStores.v3 }
+    var isV3AuthEnabled: Bool { authStores.v3.isEnabled }
     var appliedIndex: UInt64 { status.appliedIndex }
-    func user(ofToken digest: [UInt8]) -> AuthName? { tokens[digest].flatMap { authStore.v3.user($0)?.name } }
+    func user(ofToken digest: [UInt8]) -> AuthName? { tokens[digest].flatMap { authStores.v3.user($0)?.name } }
 }

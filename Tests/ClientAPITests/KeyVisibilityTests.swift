@@ -22,10 +22,10 @@ struct KeyVisibilityTests {
             isEnabled: true, revision: 9, users: [V3User(name: alice, password: [], roles: [role])],
             roles: [V3Role(name: role, grants: ranges.map { RangePermission(.read, $0) })])
         let patterns = ["/pre", "/pre*", "/app/a/*", "/app/*", "/exact/"].map(Self.bytes)
-        let access = V2AuthStore(
+        let v2 = V2AuthStore(
             isEnabled: true, users: [User(name: alice, password: [], roles: [role])],
-            roles: [Role(name: role, permissions: Permissions(read: patterns))], v3: v3)
-        return KeyVisibility(keys, to: Self.bytes(user), in: access)
+            roles: [Role(name: role, permissions: Permissions(read: patterns))])
+        return KeyVisibility(keys, to: Self.bytes(user), in: AuthStores(v2: v2, v3: v3))
     }
 
     /// The files among `keys`, sorted.

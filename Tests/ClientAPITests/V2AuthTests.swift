@@ -234,7 +234,7 @@ struct V2AuthTests {
 
     @Test("Passwords are stored as hashes, each with its own salt")
     func passwordsAreStoredAsSaltedHashes() throws {
-        let stored = try server.onLoop { $0.authStore.users.map { String(decoding: $0.password, as: UTF8.self) } }
+        let stored = try server.onLoop { $0.authStores.v2.users.map { String(decoding: $0.password, as: UTF8.self) } }
         #expect(stored.count == 4 && Set(stored).count == 4)
         #expect(stored.allSatisfy { $0.hasPrefix("$2a$04$") && $0.count == 60 })
     }
@@ -247,7 +247,7 @@ struct V2AuthTests {
         let head = "PUT /v2/auth/users/root HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
         client.send("\(head)Content-Length: \(body.utf8.count)\r\n\r\n\(body)")
         #expect(try client.receiveResponse().status == 201)
-        let stored = try server.onLoop { $0.authStore.users.map { String(decoding: $0.password, as: UTF8.self) } }
+        let stored = try server.onLoop { $0.authStores.v2.users.map { String(decoding: $0.password, as: UTF8.self) } }
         #expect(stored.map { $0.hasPrefix("$2a$10$") } == [true])
     }
 

@@ -61,7 +61,7 @@ func restoreAndCheck(_ source: String, into directory: String) throws -> [Findin
 private let validBackup = Result {
     try withScratchDirectory { directory in
         let path = directory + "/backup.db"
-        let identity = Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz")
+        let identity = Identity(member: MemberID(1), cluster: ClusterID(9), origin: "fuzz")
         _ = try BackupFile.make(to: path, identity: identity) { (new: StateImport) throws(StorageError) in
             for path in ["/a", "/d/b"] {
                 var command = Command(.set, TreePath(path))

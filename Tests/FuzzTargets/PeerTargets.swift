@@ -67,7 +67,7 @@ extension FuzzedPort {
             accept: { _ in nil }, received: { _, _ in }, event: { _ in }, log: { _ = "\($0)" },
             snapshotOffered: { _, _ in nil }, snapshotReceived: { _, _, _, reply in reply(nil) })
         let identity = PeerIdentity(
-            cluster: MemberID(9), member: MemberID(1), program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
+            cluster: ClusterID(9), member: MemberID(1), program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
         let links = PeerLinks(loop: loop, identity: identity, transferDirectory: directory, handlers: handlers)
         let replica = FakeReplica()
         let responder = PeerHandler(configuration: .init()) { PeerPortInfo(replica.status, members: replica.members) }
@@ -81,7 +81,7 @@ extension FuzzedPort {
 struct MemoryStores {
     private var tree = KeyTree(table: MemoryNodeTable(), index: 0)
     private var keys = MVCCStore(table: MemoryMVCCTable())
-    private var access = V2AuthStore()
+    private var access = AuthStores()
     private var v3Auth = V3AuthStore()
     private var members = [Member(id: MemberID(1), peerURLs: ["http://a:2380"])]
 
@@ -94,7 +94,7 @@ struct MemoryStores {
             precondition(MVCCCodec.decode(MVCCCodec.encode(command, time: 0, client: [], request: 0)) == command)
             apply(command)
         } else if let command = V2AuthCodec.decode(payload) {
-            _ = access.apply(command)
+            _ = access.v2.apply(command)
         } else if let command = V3AuthCodec.decode(payload) {
             _ = v3Auth.apply(command)
         } else if let change = MembershipCodec.decode(payload), MembershipRules.rejection(of: change, in: members) == nil {

@@ -16,7 +16,7 @@ package enum SampleFiles {
         try FileManager.default.createDirectory(atPath: directory.history, withIntermediateDirectories: true)
         let store = try StateWriter(directory.stateDatabase, maxV2Events: 10)
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
-        let identity = Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz")
+        let identity = Identity(member: MemberID(1), cluster: ClusterID(9), origin: "fuzz")
         let history = HistoryWriter(directory: directory.history, identity: identity)
         (store.history, machine.isRecording) = (history, true)
         for (time, key) in zip(Int64(1)..., keys) {

@@ -48,7 +48,7 @@ private let validSegment = Result {
         let store = try StateWriter(path + "/state.db", maxV2Events: 10)
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         let history = HistoryWriter(
-            directory: path, identity: Identity(member: MemberID(1), cluster: MemberID(9), origin: "fuzz"))
+            directory: path, identity: Identity(member: MemberID(1), cluster: ClusterID(9), origin: "fuzz"))
         (store.history, machine.isRecording) = (history, true)
         let put = MVCCCommand.operation(.put(PutRequest(key: bytes("a"), value: bytes("v"))))
         let payloads = [

@@ -11,7 +11,7 @@ import Testing
 @Suite("Golden peer frames")
 struct GoldenFrameTests {
     private let identity = PeerIdentity(
-        cluster: MemberID(0xc1), member: MemberID(1),
+        cluster: ClusterID(0xc1), member: MemberID(1),
         program: MemberProgram(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
     private let message = heartbeat(1, from: MemberID(1), to: MemberID(2))
     private let header = SnapshotHeader(

@@ -58,7 +58,7 @@ struct PeerHandshakeTests {
         let reply = try client.performHandshake(.messages, as: 1, to: two)
         #expect(reply?.rejection == rejection)
         #expect(
-            reply?.handshake.cluster == MemberID(0xc1) && reply?.handshake.from == two.id
+            reply?.handshake.cluster == ClusterID(0xc1) && reply?.handshake.from == two.id
                 && reply?.handshake.program.etcdVersion == "3.4.23")
         #expect(try client.isClosed())
     }
@@ -75,7 +75,7 @@ struct PeerHandshakeTests {
         #expect(try reason(2) { _ in } == .toMismatch)
         #expect(try reason(0) { _ in } == .toMismatch)
         #expect(try reason(1) { $0.protocolVersion = 1 } == .incompatibleVersion)
-        #expect(try reason(1) { $0.cluster = MemberID(7) } == .clusterMismatch)
+        #expect(try reason(1) { $0.cluster = ClusterID(7) } == .clusterMismatch)
         #expect(try reason(1) { _ in } == nil)
         // A member that was added after an import has no ID of it.
         #expect(try reason(1) { $0.importID = 7 } == nil)
@@ -84,7 +84,7 @@ struct PeerHandshakeTests {
     @Test("The dialing side validates the reply: cluster, member, version and the owner's decision")
     func dialerValidatesHandshakeReply() throws {
         for (change, text): ((inout Handshake) -> Void, String) in [
-            ({ $0.cluster = MemberID(7) }, "request sent was ignored (cluster ID mismatch: peer[2]=7, local=c1)"),
+            ({ $0.cluster = ClusterID(7) }, "request sent was ignored (cluster ID mismatch: peer[2]=7, local=c1)"),
             ({ $0.from = MemberID(3) }, "request sent was ignored by peer 2 (to field mismatch)"),
             (
                 { $0.protocolVersion = 9 },
@@ -126,7 +126,7 @@ struct PeerHandshakeTests {
     @Test("Handshake, reply, frame, snapshot header and end match their golden bytes")
     func wireFormatMatchesGoldenBytes() {
         let identity = PeerIdentity(
-            cluster: MemberID(0x0102), member: MemberID(1),
+            cluster: ClusterID(0x0102), member: MemberID(1),
             program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =

@@ -33,7 +33,7 @@ struct ReverseConnectionTests {
 
     private func offer(_ purpose: Handshake.Purpose, to member: TestMember, cluster: UInt64 = 0xc1) throws -> RawClient {
         let identity = PeerIdentity(
-            cluster: MemberID(cluster), member: id, program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
+            cluster: ClusterID(cluster), member: id, program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
         let client = try member.client()
         client.send(Handshake.preface)
         client.send(Frame.wrap(.handshake, Handshake(purpose, from: identity, to: member.id).encode))

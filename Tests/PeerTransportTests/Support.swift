@@ -72,7 +72,7 @@ final class TestMember: Sendable {
         let limits = adjusted
         self.id = MemberID(id)
         let identity = PeerIdentity(
-            cluster: MemberID(cluster), member: MemberID(id),
+            cluster: ClusterID(cluster), member: MemberID(id),
             program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
@@ -197,7 +197,7 @@ extension RawClient {
         change: (inout Handshake) -> Void = { _ in }
     ) throws -> HandshakeReply? {
         let identity = PeerIdentity(
-            cluster: MemberID(cluster), member: MemberID(member),
+            cluster: ClusterID(cluster), member: MemberID(member),
             program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         var handshake = Handshake(purpose, from: identity, to: to.id)
         change(&handshake)

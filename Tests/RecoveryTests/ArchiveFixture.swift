@@ -120,7 +120,7 @@ struct ArchivingMember {
         bases: [Int] = [30], crashAfter: Int? = nil, compactedUpTo: Index = 0
     ) throws {
         (directory, self.log) = (DataDirectory(path: path), log)
-        identity = Identity(member: MemberID(member), cluster: MemberID(cluster), origin: "new cluster")
+        identity = Identity(member: MemberID(member), cluster: ClusterID(cluster), origin: "new cluster")
         try FileOperations.makeDirectories(directory.history)
         for end in segmentEnds {
             try apply(upTo: end)

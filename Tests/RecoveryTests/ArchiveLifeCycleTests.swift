@@ -181,7 +181,7 @@ struct ArchiveLifeCycleTests {
     @Test func timelineThatCannotBeFetchedIsExplainedAndDoesNotStopAnother() throws {
         let archive = try CompressedArchive()
         let timeline = try #require(Archive.timeline(of: archive.path))
-        let old = Timeline(cluster: MemberID(7), number: timeline.number)
+        let old = Timeline(cluster: ClusterID(7), number: timeline.number)
         let source = ArchiveSource(
             remote: .init(names: archive.names.flatMap { ["\(timeline).\($0)", "\(old).\($0)"] }) {
                 (name, target) throws(StorageError) in

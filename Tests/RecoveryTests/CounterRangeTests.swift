@@ -16,7 +16,7 @@ struct CounterRangeTests {
     ])
     func backupWithCounterOutOfRangeIsRejected(assignment: String) throws {
         let scratch = TestDirectory()
-        let identity = Identity(member: MemberID(1), cluster: MemberID(2), origin: "test")
+        let identity = Identity(member: MemberID(1), cluster: ClusterID(2), origin: "test")
         _ = try BackupFile.make(to: scratch("backup"), identity: identity) { (new: StateImport) throws(StorageError) in
             try new.apply(.operation(.put(PutRequest(key: [1], value: [2]))))
             try new.finish(at: LogPosition(index: 1, term: 1))

@@ -8,7 +8,7 @@ import StorageFiles
 
 /// Builds the data directory of member 1 from a list of entries.
 struct MemberFixture {
-    static let identity = Identity(member: MemberID(1), cluster: MemberID(99), origin: "new cluster")
+    static let identity = Identity(member: MemberID(1), cluster: ClusterID(99), origin: "new cluster")
 
     static func add(_ id: UInt64, isLearner: Bool = false) -> EntryPayload {
         let member = Member(id: MemberID(id), peerURLs: ["http://10.0.0.\(id):2380"], isLearner: isLearner)

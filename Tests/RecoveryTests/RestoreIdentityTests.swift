@@ -32,7 +32,7 @@ struct RestoreIdentityTests {
         let put = MVCCCommand.operation(.put(PutRequest(key: [1], value: [])))
         let delete = MVCCCommand.operation(.delete(DeleteRequest(KeyRange([1]))))
         let histories: [[MVCCCommand]] = [[], [.grant(lease: 7, seconds: 60)], [put, delete]]
-        var clusters: Set<MemberID> = []
+        var clusters: Set<ClusterID> = []
         for (number, history) in histories.enumerated() {
             let snapshot = scratch("snapshot\(number)")
             _ = try EtcdExport.run(directory("source\(number)", history), to: snapshot)

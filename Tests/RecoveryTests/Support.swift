@@ -44,7 +44,7 @@ struct SampleDirectory {
     }
 
     static let member = MemberID(0x8e9e_05c5_2164_694d)
-    static let cluster = MemberID(0xcdf8_1818_e3e9_6666)
+    static let cluster = ClusterID(0xcdf8_1818_e3e9_6666)
     static let startTime: Int64 = 1_700_000_000_000_000_000
 
     let path: String

@@ -43,7 +43,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     static func configuration() -> ReplicaConfiguration {
         ReplicaConfiguration(
             name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"], member: MemberID(1),
-            cluster: MemberID(9))
+            cluster: ClusterID(9))
     }
 
     /// Creates member 1 of a cluster of `voters`, whose log has `entries` entries of term 1 and whose v2 index is 4.
@@ -57,9 +57,9 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         let state = AppliedState(
             position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil,
             members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://m\($0):2380"]) }, clusterVersion: "",
-            authStore: V2AuthStore(), revisions: (1, 0), leases: LeaseTable())
+            authStores: AuthStores(), revisions: (1, 0), leases: LeaseTable())
         let stored = StoredReplica(
-            member: MemberID(1), cluster: MemberID(9), log: log, state: state, durable: 0, isDiverged: false)
+            member: MemberID(1), cluster: ClusterID(9), log: log, state: state, durable: 0, isDiverged: false)
         let host = ReplicaHost(
             run: run, timers: self, log: self, state: self, files: self, network: self,
             logEvent: { [weak self] in self?.logEvents.append($0) }, fail: { fatalError($0) },

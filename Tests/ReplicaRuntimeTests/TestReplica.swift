@@ -31,7 +31,7 @@ final class TestReplica: Sendable {
     static func configuration() -> ReplicaConfiguration {
         ReplicaConfiguration(
             name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"],
-            member: MemberID(0x8e9e_05c5_2164_694d), cluster: MemberID(0xcdf8_1819_4e3a_8c32))
+            member: MemberID(0x8e9e_05c5_2164_694d), cluster: ClusterID(0xcdf8_1819_4e3a_8c32))
     }
 
     /// Returns when the replica is ready to serve clients.

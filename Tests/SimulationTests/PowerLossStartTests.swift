@@ -49,7 +49,7 @@ struct PowerLossStartTests {
     @Test func endMarkerOfANewLogSurvivesAPowerLoss() throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {
             let (disk, path) = (SimulatedDisk(seed: 1), "/sim/m/log.db")
-            try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: MemberID(2), origin: "test"))
+            try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: ClusterID(2), origin: "test"))
             let log = try LogStore(path)
             try log.startMarkingEnd()
             disk.crash("/sim/m", seed: 1, keep: .nothing)
@@ -123,7 +123,7 @@ struct PowerLossStartTests {
     @Test func powerLossWhileErasingLeavesTheLogIntact() throws {
         let path = "/sim/m/log.db"
         try losePowerAtEachCall { () throws -> LogStore in
-            try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: MemberID(2), origin: "test"))
+            try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: ClusterID(2), origin: "test"))
             let log = try LogStore(path)
             for index: UInt64 in 1...30 {
                 let payload = CommandCodec.encode(Command(.set, TreePath("/key")), time: 1, client: [], request: index)

@@ -13,7 +13,7 @@ extension TreePath: ExpressibleByStringLiteral {
 
 /// Helpers that build logs and entries.
 enum Logs {
-    static let identity = Identity(member: MemberID(0xab), cluster: MemberID(0xcd), origin: "test")
+    static let identity = Identity(member: MemberID(0xab), cluster: ClusterID(0xcd), origin: "test")
 
     static func entry(_ index: UInt64, term: Term = 1, value: [UInt8]? = nil) -> LogEntry {
         var command = Command(.set, TreePath("/key/\(index)"))

@@ -45,7 +45,7 @@ final class RecordingDirectory {
     func path(ofEnded timeline: Timeline) -> String { "\(files.path)/timeline-\(timeline)" }
 
     func startTimeline(with listing: Listing, ending old: Timeline?) throws {
-        let (cluster, member) = (MemberID(listing.head.cluster), MemberID(.random(in: 1 ... .max)))
+        let (cluster, member) = (ClusterID(listing.head.cluster), MemberID(.random(in: 1 ... .max)))
         let origin = "\(listing.isExcluding ? Self.excludingOrigin : "recorded") from revision \(listing.head.revision) on"
         let identity = Identity(member: member, cluster: cluster, origin: origin)
         try listing.builder.build { (new: DataDirectory) throws(StorageError) in

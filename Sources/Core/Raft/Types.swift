@@ -43,6 +43,20 @@ package struct MemberID: Hashable, Comparable, Sendable, CustomStringConvertible
     }
 }
 
+/// A cluster's 64-bit ID, fixed when the cluster is founded or restored. It is written like a `MemberID`.
+package struct ClusterID: Hashable, Sendable, CustomStringConvertible {
+    package var value: UInt64
+
+    package init(_ value: UInt64) { self.value = value }
+
+    package init?(hex: String) {
+        guard let id = MemberID(hex: hex) else { return nil }
+        value = id.value
+    }
+
+    package var description: String { String(value, radix: 16) }
+}
+
 /// The index and term of an entry. Two logs that contain the same position are identical up to it (Log Matching, thesis §3.5).
 package struct LogPosition: Hashable, Sendable {
     package var index: Index

@@ -8,7 +8,7 @@ import Raft
 enum ConnectionEnd: Sendable {
     case notConnected(DialError)
     /// The handshake was rejected by the peer, or by this member if `isLocal` is true.
-    case rejected(HandshakeRejection, peerCluster: MemberID, isLocal: Bool)
+    case rejected(HandshakeRejection, peerCluster: ClusterID, isLocal: Bool)
     /// A protocol violation, timeout or I/O error.
     case broken(String)
     /// An HTTP server has answered the handshake; see `PeerLogEvent.answeredWithHTTP`.

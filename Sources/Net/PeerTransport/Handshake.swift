@@ -5,13 +5,13 @@ import Raft
 
 /// The identity that this member presents in every handshake.
 package struct PeerIdentity: Equatable, Sendable {
-    package var cluster: MemberID
+    package var cluster: ClusterID
     package var member: MemberID
     package var program: MemberProgram
     /// Tells repeated imports of one etcd cluster apart, which have the same IDs. It is 0 for a member that was not imported.
     package var importID: UInt64
 
-    package init(cluster: MemberID, member: MemberID, program: MemberProgram, importID: UInt64 = 0) {
+    package init(cluster: ClusterID, member: MemberID, program: MemberProgram, importID: UInt64 = 0) {
         (self.cluster, self.member, self.program, self.importID) = (cluster, member, program, importID)
     }
 }
@@ -36,7 +36,7 @@ package struct Handshake: Equatable, Sendable {
 
     package var protocolVersion = Handshake.protocolVersion
     package var purpose: Purpose
-    package var cluster: MemberID
+    package var cluster: ClusterID
     package var from: MemberID
     package var to: MemberID
     package var program: MemberProgram
@@ -73,7 +73,7 @@ package struct Handshake: Equatable, Sendable {
         else { return nil }
         protocolVersion = version
         self.purpose = purpose
-        self.cluster = MemberID(cluster)
+        self.cluster = ClusterID(cluster)
         self.from = MemberID(from)
         self.to = MemberID(to)
         program = MemberProgram(release: release, etcdVersion: etcdVersion, latestFormat: format)

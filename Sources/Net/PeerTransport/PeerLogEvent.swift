@@ -15,7 +15,7 @@ package enum PeerLogEvent: Equatable, Sendable {
     /// This member rejected the peer's handshake.
     case rejected(Handshake, HandshakeRejection, local: PeerIdentity)
     /// The peer rejected this member's handshake; `peerCluster` is the peer's cluster ID.
-    case rejectedBy(MemberID, HandshakeRejection, peerCluster: MemberID, local: PeerIdentity)
+    case rejectedBy(MemberID, HandshakeRejection, peerCluster: ClusterID, local: PeerIdentity)
     /// The connection was closed because of invalid input. The member is `.none` before the handshake.
     case protocolViolation(MemberID, reason: String)
     /// Messages with the wrong sender or recipient.

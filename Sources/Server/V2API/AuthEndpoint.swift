@@ -32,7 +32,7 @@ package final class AuthEndpoint {
         switch request.verb {
         case .put: change(.enable, request, by: user, on: exchange)
         case .delete: change(.disable, request, by: user, on: exchange)
-        default: succeed(ByteBuffer(string: "{\"enabled\":\(replica.authStore.isEnabled)}\n"), on: exchange)
+        default: succeed(ByteBuffer(string: "{\"enabled\":\(replica.authStores.v2.isEnabled)}\n"), on: exchange)
         }
     }
 
@@ -41,11 +41,11 @@ package final class AuthEndpoint {
     package func listUsers(on exchange: HTTPExchange, if isAllowed: @escaping () -> Bool) {
         respond(with: lists.users, on: exchange, if: isAllowed) { [maxBytes] access in
             var body = ByteBuffer(string: "{\"users\":")
-            for (position, user) in access.allUsers.enumerated() where body.readableBytes <= maxBytes {
+            for (position, user) in access.v2.allUsers.enumerated() where body.readableBytes <= maxBytes {
                 body.writeStaticString(position == 0 ? "[" : ",")
-                body.writeUser(user, roles: (user.roles ?? []).compactMap { access.role($0) }, maxBytes: maxBytes)
+                body.writeUser(user, roles: (user.roles ?? []).compactMap { access.v2.role($0) }, maxBytes: maxBytes)
             }
-            body.writeStaticString(access.users.isEmpty ? "null}\n" : "]}\n")
+            body.writeStaticString(access.v2.users.isEmpty ? "null}\n" : "]}\n")
             return body
         }
     }
@@ -55,11 +55,11 @@ package final class AuthEndpoint {
         case .put: setUser(name, request, by: user, on: exchange)
         case .delete: change(.deleteUser(name), request, by: user, on: exchange)
         default:
-            let access = replica.authStore
-            guard let user = access.user(name) else { return reject(.noSuchUser(name), on: exchange) }
+            let access = replica.authStores
+            guard let user = access.v2.user(name) else { return reject(.noSuchUser(name), on: exchange) }
             var roles: [Role] = []
             for role in user.roles ?? [] {
-                guard let found = access.role(role) else { return reject(.noSuchRole(role), on: exchange) }
+                guard let found = access.v2.role(role) else { return reject(.noSuchRole(role), on: exchange) }
                 roles.append(found)
             }
             var body = ByteBuffer()
@@ -109,7 +109,7 @@ package final class AuthEndpoint {
     package func listRoles(on exchange: HTTPExchange, if isAllowed: @escaping () -> Bool) {
         respond(with: lists.roles, on: exchange, if: isAllowed) { [maxBytes] access in
             var body = ByteBuffer()
-            for (position, role) in access.allRoles.enumerated() where body.readableBytes <= maxBytes {
+            for (position, role) in access.v2.allRoles.enumerated() where body.readableBytes <= maxBytes {
                 body.writeStaticString(position == 0 ? "{\"roles\":[" : ",")
                 body.writeRole(role)
             }
@@ -123,7 +123,7 @@ package final class AuthEndpoint {
         case .put: setRole(name, request, by: user, on: exchange)
         case .delete: change(.deleteRole(name), request, by: user, on: exchange)
         default:
-            guard let role = replica.authStore.role(name) else { return reject(.noSuchRole(name), on: exchange) }
+            guard let role = replica.authStores.v2.role(name) else { return reject(.noSuchRole(name), on: exchange) }
             var body = ByteBuffer()
             body.writeRole(role)
             body.writeStaticString("\n")
@@ -154,10 +154,10 @@ package final class AuthEndpoint {
     /// Encodes a list on another thread. It may be newer than the request, which is therefore authorized again.
     private func respond(
         with list: SharedResult<ByteBuffer>, on exchange: HTTPExchange, if isAllowed: @escaping () -> Bool,
-        encode: @escaping @Sendable (V2AuthStore) -> ByteBuffer
+        encode: @escaping @Sendable (AuthStores) -> ByteBuffer
     ) {
         list.get(on: replica) { [replica, loop] done in
-            BackgroundPool.requests.run(on: loop, { [access = replica.authStore] in encode(access) }) { done($0.get()) }
+            BackgroundPool.requests.run(on: loop, { [access = replica.authStores] in encode(access) }) { done($0.get()) }
         } completion: { [self] body in
             guard exchange.isOpen else { return }
             if isAllowed() { succeed(body, on: exchange) } else { HTTPResponses.insufficientCredentials(exchange) }

@@ -84,8 +84,8 @@ package final class KeysEndpoint {
             exchange.account.identify(as: name)
         case .rejected: return reject(.unauthorized, on: exchange)
         }
-        guard policy.allows(.keys(.v2), in: replica.authStore) else { return reject(.unauthorized, on: exchange) }
-        guard replica.authStore.allows(user, operation.permission, key, recursive: recursive) else {
+        guard policy.allows(.keys(.v2), in: replica.authStores) else { return reject(.unauthorized, on: exchange) }
+        guard replica.authStores.v2.allows(user, operation.permission, key, recursive: recursive) else {
             return reject(.unauthorized, on: exchange)
         }
         perform(operation, request, path, as: WatchPermission(user: user, key: key, recursive: recursive), on: exchange)
@@ -206,7 +206,7 @@ extension KeysEndpoint {
             // A lagging member may have applied a permission change, and later writes, while the read waited.
             if replica.authVersion != accessVersion {
                 let permission = permission ?? WatchPermission(user: nil, key: path.bytes, recursive: recursive)
-                guard permission.isGranted(in: replica.authStore, policy: policy) else {
+                guard permission.isGranted(in: replica.authStores, policy: policy) else {
                     return reject(.unauthorized, timing, on: exchange)
                 }
             }

@@ -10,7 +10,7 @@ struct WatchPermission {
     let key: AuthName
     let recursive: Bool
 
-    func isGranted(in access: V2AuthStore, policy: AccessPolicy) -> Bool {
-        policy.allows(.keys(.v2), in: access) && access.allows(user, .read, key, recursive: recursive)
+    func isGranted(in access: AuthStores, policy: AccessPolicy) -> Bool {
+        policy.allows(.keys(.v2), in: access) && access.v2.allows(user, .read, key, recursive: recursive)
     }
 }

@@ -40,7 +40,7 @@ final class WatchResponder: WatchSink, GuardedCall {
         self.watches = watches
         self.permission = permission
         self.policy = policy
-        password = permission.user.flatMap { replica.authStore.user($0)?.password }
+        password = permission.user.flatMap { replica.authStores.v2.user($0)?.password }
     }
 
     func start(_ path: TreePath, recursive: Bool) {
@@ -72,8 +72,8 @@ final class WatchResponder: WatchSink, GuardedCall {
     private func endIfRevoked() -> Bool {
         guard isUnchecked else { return false }
         isUnchecked = false
-        let access = replica.authStore
-        let isSameUser = !access.isEnabled || permission.user.flatMap(access.user)?.password == password
+        let access = replica.authStores
+        let isSameUser = !access.v2.isEnabled || permission.user.flatMap(access.v2.user)?.password == password
         if isSameUser, permission.isGranted(in: access, policy: policy) { return false }
         cancel()
         reject(.unauthorized)

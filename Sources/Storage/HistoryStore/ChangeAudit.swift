@@ -16,7 +16,7 @@ package final class ChangeAudit {
     package init(of history: HistoryDirectory, scratch: String) {
         segments = history.segments
         recorder = HistoryWriter(
-            directory: scratch, identity: Identity(member: MemberID(1), cluster: MemberID(1), origin: "audit"))
+            directory: scratch, identity: Identity(member: MemberID(1), cluster: ClusterID(1), origin: "audit"))
     }
 
     /// Compares and discards what `recorder` has written.

@@ -53,7 +53,7 @@ package final class HistoryDirectory: HistoryExtent {
     /// - Parameters:
     ///   - cluster: The member's cluster; nil if its log is unreadable.
     ///   - current: The state in `tree.db`; see `RecordedHistory.init`.
-    package convenience init(of directory: DataDirectory, cluster: MemberID?, current: HistoryPosition? = nil)
+    package convenience init(of directory: DataDirectory, cluster: ClusterID?, current: HistoryPosition? = nil)
         throws(StorageError)
     {
         let listing = try Listing(directory.history)

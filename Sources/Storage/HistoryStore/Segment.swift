@@ -79,7 +79,7 @@ package final class Segment {
             if file.isOpen { return nil }
             throw corruption(connection, "table segment", "it is empty")
         }
-        guard let cluster = MemberID(hex: row.text(0)), let number = UInt32(exactly: row.integer(2)), let start = mark(row, 4),
+        guard let cluster = ClusterID(hex: row.text(0)), let number = UInt32(exactly: row.integer(2)), let start = mark(row, 4),
             let end = mark(row, 10), start.index < end.index
         else { throw corruption(connection, "table segment", "a value is out of range") }
         let kind = HistoryFile.Kind.segment(first: start.index + 1, last: end.index)

@@ -17,7 +17,7 @@ package struct LogContents {
         guard try row.step() else {
             throw .corrupted(file: file, location: "table identity", reason: "it is empty")
         }
-        guard let member = MemberID(hex: row.text(0)), let cluster = MemberID(hex: row.text(1)), member != .none else {
+        guard let member = MemberID(hex: row.text(0)), let cluster = ClusterID(hex: row.text(1)), member != .none else {
             throw .corrupted(file: file, location: "table identity", reason: "an id is not hexadecimal")
         }
         identity = Identity(member: member, cluster: cluster, origin: row.text(2))

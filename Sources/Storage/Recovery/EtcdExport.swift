@@ -68,7 +68,7 @@ package enum EtcdExport {
             notices.append(
                 "the v2 keys are not included, because etcd's snapshots cannot hold them; use `etcliteutl backup` for those")
         }
-        if revisions.access.isEnabled {
+        if revisions.access.v2.isEnabled {
             notices.append(
                 "the v2 users and roles are not included, because etcd's snapshots cannot hold them"
                     + (revisions.access.v3.isEnabled ? "" : ", so a cluster restored from it has no authentication at all")

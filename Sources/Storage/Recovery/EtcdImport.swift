@@ -92,7 +92,7 @@ struct EtcdImport {
     }
 
     func write(to file: String) throws(StorageError) -> Outcome {
-        let identity = Identity(member: MemberID(log?.node ?? 0), cluster: MemberID(log?.cluster ?? 0), origin: "etcd")
+        let identity = Identity(member: MemberID(log?.node ?? 0), cluster: ClusterID(log?.cluster ?? 0), origin: "etcd")
         var systemKeys = V2SystemKeys()
         var applied = LogPosition(
             index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)),
@@ -162,7 +162,7 @@ struct EtcdImport {
             case .v2(let command, let time):
                 // Since version 3.5, etcd rejects a TTL update of a directory.
                 if command.operation == .update, systemKeys.isVersion35OrLater, try new.isDirectory(command.path) { continue }
-                try new.apply(command, at: time)
+                try new.v2.apply(command, at: time)
             case .v2System(let commands):
                 for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
             case .membership(let change):
@@ -210,15 +210,15 @@ struct EtcdImport {
     }
 
     /// Returns a warning for each way in which a client that etcd admitted is rejected after the import.
-    private static func notices(about access: V2AuthStore, hasV2Keys: Bool, hasV3Keys: Bool) -> [String] {
+    private static func notices(about access: AuthStores, hasV2Keys: Bool, hasV3Keys: Bool) -> [String] {
         var notices: [String] = []
-        if access.isEnabled != access.v3.isEnabled, access.isEnabled ? hasV3Keys : hasV2Keys {
-            let (on, off) = access.isEnabled ? ("v2", "v3") : ("v3", "v2")
+        if access.v2.isEnabled != access.v3.isEnabled, access.v2.isEnabled ? hasV3Keys : hasV2Keys {
+            let (on, off) = access.v2.isEnabled ? ("v2", "v3") : ("v3", "v2")
             notices.append(
                 "only \(on) authentication is enabled, which closes the \(off) keys to all clients; "
                     + "to keep them open as in etcd, start every member with --open-\(off)-keys")
         }
-        let hashes = access.users.map(\.password) + access.v3.users.compactMap(\.password)
+        let hashes = access.v2.users.map(\.password) + access.v3.users.compactMap(\.password)
         if let cost = hashes.compactMap({ BcryptHash($0)?.cost }).max(), cost > BcryptHash.maxForeignCost {
             notices.append(
                 "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)")

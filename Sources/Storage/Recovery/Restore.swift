@@ -129,7 +129,7 @@ package struct Restore: Sendable {
         let description: String
         /// Differs between any two states that are not interchangeable.
         let fingerprint: String
-        let usedIDs: [MemberID]
+        let usedIDs: [UInt64]
 
         init(_ backup: CopyManifest) {
             description =
@@ -137,7 +137,7 @@ package struct Restore: Sendable {
             fingerprint =
                 "\(backup.cluster)/\(backup.member)/\(backup.stateHash)/\(backup.stateChecksum)/\(backup.applied.index)/"
                 + "\(backup.applied.term)/\(backup.revision)/\(backup.keysIndex)"
-            usedIDs = [backup.member, backup.cluster]
+            usedIDs = [backup.member.value, backup.cluster.value]
         }
 
         /// A replayed state. Its fingerprint does not depend on which member's files were used.
@@ -146,7 +146,7 @@ package struct Restore: Sendable {
             fingerprint =
                 "\(timeline)/\(state.hash.hex)/\(state.applied.index)/\(state.applied.term)/\(state.time)/"
                 + "\(state.revisions.current)/\(state.revisions.compacted)/\(state.keysIndex)"
-            usedIDs = [timeline.cluster]
+            usedIDs = [timeline.cluster.value]
         }
     }
 
@@ -156,9 +156,9 @@ package struct Restore: Sendable {
         let members = otherMembers.merging([name: peerURLs]) { $1 }.map { name, peerURLs in
             Member(id: MemberID(digest(of: origin, peerURLs).high), name: name, peerURLs: peerURLs.sorted())
         }
-        let cluster = MemberID(digest(of: origin, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
-        let newIDs = members.map(\.id) + [cluster]
-        guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: origin.usedIDs + [.none]) else {
+        let cluster = ClusterID(digest(of: origin, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
+        let newIDs = members.map(\.id.value) + [cluster.value]
+        guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: origin.usedIDs + [0]) else {
             throw .rejected(
                 "this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
         }

@@ -43,7 +43,7 @@ struct V2SystemKeys {
     }
 
     /// Returns the v2 users, roles and authentication switch, together with those of the v3 API.
-    func access(v3: V3AuthStore) throws(StorageError) -> V2AuthStore {
+    func access(v3: V3AuthStore) throws(StorageError) -> AuthStores {
         func names(_ strings: [String]?) -> [AuthName]? { strings?.map { AuthName($0.utf8) } }
         let users = try records(in: "/2/users") { (name, user: StoredUser) in
             User(name: name, password: AuthName((user.password ?? "").utf8), roles: names(user.roles))
@@ -54,8 +54,8 @@ struct V2SystemKeys {
                 permissions: Permissions(read: names(role.permissions.kv.read), write: names(role.permissions.kv.write)))
         }
         guard ["", "false", "true"].contains(string("/2/enabled")) else { throw Self.invalid("/2/enabled") }
-        return V2AuthStore(
-            isEnabled: string("/2/enabled") == "true", users: users, roles: roles.filter { $0.name != BuiltIn.root }, v3: v3)
+        let v2 = V2AuthStore(isEnabled: string("/2/enabled") == "true", users: users, roles: roles.filter { $0.name != BuiltIn.root })
+        return AuthStores(v2: v2, v3: v3)
     }
 
     private struct StoredUser: Decodable {

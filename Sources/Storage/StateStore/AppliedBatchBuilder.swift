@@ -8,7 +8,7 @@ import V2Store
 package struct AppliedBatchBuilder {
     private var results: [AppliedRequest] = []
     private var members: [Member]?
-    private var authStore: V2AuthStore?
+    private var authStores: AuthStores?
 
     package init(capacity: Int) { results.reserveCapacity(capacity) }
 
@@ -18,7 +18,7 @@ package struct AppliedBatchBuilder {
     package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0) {
         switch outcome {
         case .membership: members = machine.members
-        case .v2Auth, .v3Auth(.success(.done)): authStore = machine.access
+        case .v2Auth, .v3Auth(.success(.done)): authStores = machine.access
         default: break
         }
         let isKeys = entry.payload.kind == EntryKind.keys.rawValue
@@ -31,12 +31,12 @@ package struct AppliedBatchBuilder {
 
     /// Returns the entries added since the last call. Their revisions can be read on any thread from now on.
     package mutating func takeBatch(of machine: StateMachine, nanoseconds: UInt64) -> AppliedBatch {
-        defer { (results, members, authStore) = ([], nil, nil) }
+        defer { (results, members, authStores) = ([], nil, nil) }
         machine.publish()
         var batch = AppliedBatch(
             upTo: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index, nanoseconds: nanoseconds,
             results: results, earliestExpiration: machine.earliestExpiration, revisions: machine.revisions, members: members,
-            authStore: authStore)
+            authStores: authStores)
         batch.ttlClockOffset = machine.ttlClockOffset
         return batch
     }
@@ -47,7 +47,7 @@ extension AppliedState {
         self.init(
             position: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index,
             earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
-            authStore: machine.access, revisions: machine.revisions, leases: machine.leases)
+            authStores: machine.access, revisions: machine.revisions, leases: machine.leases)
         ttlClockOffset = machine.ttlClockOffset
         format = machine.format
         skippedRevisions = machine.skippedRevisions

@@ -23,7 +23,7 @@ struct DigestSampler {
     mutating func invalidateMembersSum() { membersSum = nil }
 
     /// Adds the parts that rarely change.
-    mutating func complete(_ digest: inout StateDigest, access: V2AuthStore, members: [Member]) {
+    mutating func complete(_ digest: inout StateDigest, access: AuthStores, members: [Member]) {
         digest.access = accessSum ?? UInt64(StateChecksum([], access).cachedPart)
         digest.members = membersSum ?? Self.sum(of: members)
         (accessSum, membersSum) = (digest.access, digest.members)

@@ -15,7 +15,7 @@ struct StateChecksum {
     /// The checksum of members, users and roles. They rarely change, so they come first and their part is cached.
     private(set) var cachedPart: UInt32
 
-    init(_ members: [Member], _ access: V2AuthStore) {
+    init(_ members: [Member], _ access: AuthStores) {
         var sum = CRC32C()
         for member in members {
             for text in [
@@ -25,7 +25,7 @@ struct StateChecksum {
             ] { StateChecksum.add(text, to: &sum) }
             for alarm in member.alarms { StateChecksum.add(alarm.rawValue, to: &sum) }
         }
-        if !access.isUntouched { StateChecksum.add(access, to: &sum) }
+        if !access.v2.isUntouched { StateChecksum.add(access.v2, to: &sum) }
         if !access.v3.isUntouched { StateChecksum.add(access.v3, to: &sum) }
         cachedPart = sum.value
     }

@@ -51,13 +51,13 @@ package final class StateImport {
     package func grant(lease id: Int64, seconds: Int64) { keys.table.grant(lease: id, seconds: seconds) }
 
     /// Sets the users and roles of both APIs, and the members.
-    package func set(_ access: V2AuthStore, members: [Member]) {
+    package func set(_ access: AuthStores, members: [Member]) {
         tree.table.setAccess(access)
         tree.table.setMembers(members)
     }
 
     /// Sets the users and roles of both APIs.
-    package func set(_ access: V2AuthStore) { tree.table.setAccess(access) }
+    package func set(_ access: AuthStores) { tree.table.setAccess(access) }
 
     /// Sets the current revision and the compaction revision.
     package func advance(toRevision revision: Int64, compacted: Int64 = 0) {

@@ -18,7 +18,7 @@ package final class StateMachine {
     package private(set) var members: [Member] { didSet { sampler.invalidateMembersSum() } }
     package private(set) var clusterVersion: String
     private(set) var format: Int
-    package private(set) var access: V2AuthStore
+    package private(set) var access: AuthStores
     package var watched = WatchedPaths()
     /// Whether an MVCC watcher wants the previous value of each changed key.
     package var wantsPrevious = false
@@ -243,9 +243,9 @@ package final class StateMachine {
         }
         let client = Requester(entry.payload.client)
         // Check again at apply time, where all members agree: the permission may have been revoked since the proposal.
-        guard access.isRoot(client.user) else { return .denied }
+        guard access.v2.isRoot(client.user) else { return .denied }
         let before = access
-        switch access.apply(command) {
+        switch access.v2.apply(command) {
         case .success(let outcome):
             if access != before { bufferAuthChange() }
             return .v2Auth(outcome)
@@ -296,10 +296,10 @@ package final class StateMachine {
     /// The entry does not record whether the key had a trailing slash, which patterns distinguish, so either form is accepted.
     private func isAllowed(_ command: Command, _ payload: EntryPayload) -> Bool {
         // An entry without a client is internal.
-        guard access.isEnabled, !payload.client.isEmpty else { return true }
+        guard access.v2.isEnabled, !payload.client.isEmpty else { return true }
         let user = Requester(payload.client).user
-        return access.allows(user, .write, command.path.bytes, recursive: command.isRecursive)
-            || access.allows(user, .write, command.path.bytes + [UInt8(ascii: "/")], recursive: command.isRecursive)
+        return access.v2.allows(user, .write, command.path.bytes, recursive: command.isRecursive)
+            || access.v2.allows(user, .write, command.path.bytes + [UInt8(ascii: "/")], recursive: command.isRecursive)
     }
 
     // MARK: Write buffers

@@ -358,10 +358,8 @@ package final class StateReader {
     }
 
     /// The v2 and v3 auth state.
-    package func access() throws(StorageError) -> V2AuthStore {
-        var access = try V2AuthTables.read(from: connection)
-        access.v3 = try V3AuthTables.read(from: connection)
-        return access
+    package func access() throws(StorageError) -> AuthStores {
+        AuthStores(v2: try V2AuthTables.read(from: connection), v3: try V3AuthTables.read(from: connection))
     }
 
     /// The voters and learners at the applied position.

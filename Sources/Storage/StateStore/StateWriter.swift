@@ -37,7 +37,7 @@ package final class StateWriter {
     let frozen = FrozenStates()
     /// As last committed; needed to compute `StateChecksum`.
     private var members: [Member]
-    private var access: V2AuthStore
+    private var access: AuthStores
     private var leasesChecksum: UInt64
     /// Read when the file was opened, and kept for `takeLeases` until the first flush.
     private var openedLeases: StoredLeases?
@@ -180,7 +180,7 @@ package final class StateWriter {
                 }
                 if let members = buffer.members { try put(members) }
                 if let access = buffer.access {
-                    try V2AuthTables.write(access, into: connection)
+                    try V2AuthTables.write(access.v2, into: connection)
                     try V3AuthTables.write(access.v3, into: connection)
                 }
                 if let changes { try mvcc.write(changes) }

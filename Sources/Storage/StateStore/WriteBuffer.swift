@@ -22,7 +22,7 @@ package struct WriteBuffer: Sendable {
     /// All members, if any changed.
     package var members: [Member]?
     /// All users and roles, if any changed.
-    package var access: V2AuthStore?
+    package var access: AuthStores?
     /// The changes to the MVCC store.
     var revisions: MVCCWriteBuffer?
     /// `Timeline.number` after these changes; nil keeps the stored one.

@@ -4,11 +4,11 @@ import Raft
 /// The member and cluster that a data directory belongs to. It never changes.
 package struct Identity: Equatable, Sendable {
     package var member: MemberID
-    package var cluster: MemberID
+    package var cluster: ClusterID
     /// A description of how the directory was created.
     package var origin: String
 
-    package init(member: MemberID, cluster: MemberID, origin: String) {
+    package init(member: MemberID, cluster: ClusterID, origin: String) {
         self.member = member
         self.cluster = cluster
         self.origin = origin

@@ -6,18 +6,18 @@ import Raft
 /// Tells apart histories that share a cluster ID: a cluster that was created or restored twice with the same flags, or continued
 /// with `--force-new-cluster`. Every member derives the same number from the log.
 package struct Timeline: Hashable, Sendable, CustomStringConvertible {
-    package let cluster: MemberID
+    package let cluster: ClusterID
     package let number: UInt32
 
     /// The number between a fork and the first entry after it that has a time.
     package static let unassigned: UInt32 = 0
 
-    package init(cluster: MemberID, number: UInt32) { (self.cluster, self.number) = (cluster, number) }
+    package init(cluster: ClusterID, number: UInt32) { (self.cluster, self.number) = (cluster, number) }
 
     /// Parses `description`.
     package init?(_ text: String) {
         let parts = text.split(separator: "-", omittingEmptySubsequences: false)
-        guard parts.count == 2, let cluster = MemberID(hex: String(parts[0])), let number = UInt32(parts[1], radix: 16) else {
+        guard parts.count == 2, let cluster = ClusterID(hex: String(parts[0])), let number = UInt32(parts[1], radix: 16) else {
             return nil
         }
         self.init(cluster: cluster, number: number)

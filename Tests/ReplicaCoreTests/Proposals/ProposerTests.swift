@@ -25,7 +25,7 @@ struct ProposerTests {
         }
         let batch = AppliedBatch(
             upTo: LogPosition(index: 2, term: 1), newestTime: 0, keysIndex: 4, nanoseconds: 0, results: results,
-            earliestExpiration: nil, revisions: (8, 0), members: nil, authStore: nil)
+            earliestExpiration: nil, revisions: (8, 0), members: nil, authStores: nil)
         replica.work.perform { replica.proposals.handleApplied(batch) }
         #expect(revisions.value == [8])
         #expect(batch.requests(of: replica.context.proposer) == [request])

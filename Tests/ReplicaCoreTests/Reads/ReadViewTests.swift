@@ -36,7 +36,7 @@ struct ReadViewTests {
     private func apply(upTo index: Index, members: [Member]? = nil) {
         let batch = AppliedBatch(
             upTo: LogPosition(index: index, term: 2), newestTime: 0, keysIndex: 4, nanoseconds: 0, results: [],
-            earliestExpiration: nil, revisions: (1, 0), members: members, authStore: nil)
+            earliestExpiration: nil, revisions: (1, 0), members: members, authStores: nil)
         replica.receive([.applied(batch)])
     }
 

@@ -77,7 +77,7 @@ struct V3WatchesTests {
     private func install(current: Int64, compacted: Int64 = 5, skipped: Range<Int64> = 0..<0) {
         var state = AppliedState(
             position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil, members: [], clusterVersion: "",
-            authStore: V2AuthStore(), revisions: (current, compacted), leases: LeaseTable())
+            authStores: AuthStores(), revisions: (current, compacted), leases: LeaseTable())
         state.skippedRevisions = skipped
         watches.resync(state)
     }

@@ -20,7 +20,7 @@ final class WatchFixture {
         results[0].largeDeletions = deletions
         let batch = AppliedBatch(
             upTo: .origin, newestTime: 0, keysIndex: 0, nanoseconds: 0, results: results, earliestExpiration: nil,
-            revisions: revisions, members: nil, authStore: nil)
+            revisions: revisions, members: nil, authStores: nil)
         replica.v2Watches.handleApplied(batch)
         replica.v3Watches.handleApplied(batch)
     }

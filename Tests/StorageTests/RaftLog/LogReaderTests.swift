@@ -164,7 +164,7 @@ struct LogStartupQueryTests {
         for (number, member) in members.enumerated() {
             let file = directory.file("founder-\(number).db")
             try LogStore.bootstrap(
-                file, identity: Identity(member: member.id, cluster: MemberID(9), origin: "new cluster"),
+                file, identity: Identity(member: member.id, cluster: ClusterID(9), origin: "new cluster"),
                 members: number == 1 ? members.reversed() : members)
             let store = try LogStore(file)
             #expect(store.hardState == HardState(term: 1, commit: 3) && store.committed == 3)

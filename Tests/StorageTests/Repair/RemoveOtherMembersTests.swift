@@ -24,7 +24,7 @@ struct RemoveOtherMembersTests {
 
     /// A log with these changes, of which the last `uncommitted` are not known to be committed.
     private func log(_ changes: [MembershipChange], uncommitted: Int = 0) throws -> LogStore {
-        try LogStore.join(path, identity: Identity(member: localID, cluster: MemberID(0xc), origin: "test"))
+        try LogStore.join(path, identity: Identity(member: localID, cluster: ClusterID(0xc), origin: "test"))
         let store = try LogStore(path)
         let entries = changes.enumerated().map {
             LogEntry(index: Index(UInt64($0 + 1)), term: 3, payload: MembershipCodec.encode($1, time: 0, request: 0))

@@ -40,13 +40,13 @@ struct V2AuthTablesTests {
 
     @Test("Users and roles survive a restart unchanged and appear in the SQL view")
     func usersAndRolesSurviveRestartAndAppearInView() throws {
-        var expected = V2AuthStore()
+        var expected = AuthStores()
         do {
             let store = try StateWriter(path, maxV2Events: 10)
             let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
             for (position, command) in Self.commands.enumerated() {
                 _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
-                _ = expected.apply(command)
+                _ = expected.v2.apply(command)
                 if position % 2 == 0 { try stateMachine.flush(to: store) }
             }
             try stateMachine.flush(to: store)

@@ -52,7 +52,7 @@ struct V3AuthTablesTests {
         #expect(try store.reader().access().v3 == expected)
         #expect(
             try StateMachine(reader: store.reader(), maxV2Events: 10).access
-                == V2AuthStore(isEnabled: false, users: [], roles: [], v3: expected))
+                == AuthStores(v3: expected))
         try store.close()
         let rows = try Shell.run(path, "SELECT * FROM v3_permissions ORDER BY user, type")
         #expect(rows == "cn|dev|read|/a|/b\ncn|dev|readwrite|x|X'00'\ncn|dev|write|X'00FF'|\nroot|root|readwrite||X'00'\n")

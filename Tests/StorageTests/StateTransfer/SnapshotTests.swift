@@ -116,7 +116,7 @@ struct SnapshotTests {
         if variant == 1 { try Files.write(Array(Files.read(file).dropLast(9000)), to: file) }
         if variant == 2 { try FileOperations.remove(file) }
         #expect(throws: StorageError.self) {
-            try SnapshotFile.verify(file, cluster: variant == 0 ? MemberID(1) : Logs.identity.cluster)
+            try SnapshotFile.verify(file, cluster: variant == 0 ? ClusterID(1) : Logs.identity.cluster)
         }
     }
 

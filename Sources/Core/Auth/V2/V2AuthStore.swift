@@ -6,8 +6,6 @@ package struct V2AuthStore: Equatable, Sendable {
     package private(set) var users: [User]
     /// Sorted by name. The built-in root role is not included.
     package private(set) var roles: [Role]
-    /// The auth store of the v3 API, which has its own users and roles.
-    package var v3 = V3AuthStore()
 
     package init() {
         isEnabled = false
@@ -16,14 +14,13 @@ package struct V2AuthStore: Equatable, Sendable {
     }
 
     /// Restores a stored state.
-    package init(isEnabled: Bool, users: [User], roles: [Role], v3: V3AuthStore = V3AuthStore()) {
+    package init(isEnabled: Bool, users: [User], roles: [Role]) {
         self.isEnabled = isEnabled
         self.users = users.sorted { $0.name.lexicographicallyPrecedes($1.name) }
         self.roles = roles.sorted { $0.name.lexicographicallyPrecedes($1.name) }
-        self.v3 = v3
     }
 
-    /// Whether the v2 state is empty: nothing was set up, or everything was removed again. Ignores `v3`.
+    /// Whether the store is empty: nothing was set up, or everything was removed again.
     package var isUntouched: Bool { !isEnabled && users.isEmpty && roles.isEmpty }
 
     // MARK: Reading

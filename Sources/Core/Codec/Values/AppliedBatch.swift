@@ -16,7 +16,7 @@ package struct AppliedState: Sendable {
     package var members: [Member]
     package var clusterVersion: String
     package var format = FormatVersion.initial
-    package var authStore: V2AuthStore
+    package var authStores: AuthStores
     package var revisions: (current: Int64, compacted: Int64)
     /// `MVCCStore.skipped`.
     package var skippedRevisions: Range<Int64> = 0..<0
@@ -24,7 +24,7 @@ package struct AppliedState: Sendable {
 
     package init(
         position: LogPosition, newestTime: Int64, keysIndex: UInt64, earliestExpiration: Int64?, members: [Member],
-        clusterVersion: String, authStore: V2AuthStore, revisions: (current: Int64, compacted: Int64),
+        clusterVersion: String, authStores: AuthStores, revisions: (current: Int64, compacted: Int64),
         leases: LeaseTable
     ) {
         self.position = position
@@ -33,7 +33,7 @@ package struct AppliedState: Sendable {
         self.earliestExpiration = earliestExpiration
         self.members = members
         self.clusterVersion = clusterVersion
-        self.authStore = authStore
+        self.authStores = authStores
         self.revisions = revisions
         self.leases = leases
     }
@@ -77,11 +77,11 @@ package struct AppliedBatch: Sendable {
     /// All members, if an entry changed them.
     package var members: [Member]?
     /// The users and roles, if an entry changed them.
-    package var authStore: V2AuthStore?
+    package var authStores: AuthStores?
 
     package init(
         upTo: LogPosition, newestTime: Int64, keysIndex: UInt64, nanoseconds: UInt64, results: [AppliedRequest],
-        earliestExpiration: Int64?, revisions: (current: Int64, compacted: Int64), members: [Member]?, authStore: V2AuthStore?
+        earliestExpiration: Int64?, revisions: (current: Int64, compacted: Int64), members: [Member]?, authStores: AuthStores?
     ) {
         self.upTo = upTo
         self.newestTime = newestTime
@@ -91,7 +91,7 @@ package struct AppliedBatch: Sendable {
         self.earliestExpiration = earliestExpiration
         self.revisions = revisions
         self.members = members
-        self.authStore = authStore
+        self.authStores = authStores
     }
 
     package func requests(of proposer: Proposer) -> [UInt64] {

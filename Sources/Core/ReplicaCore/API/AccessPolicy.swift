@@ -59,30 +59,30 @@ package struct AccessPolicy: Equatable, Sendable {
 
     package init() {}
 
-    package func allows(_ rule: AccessRule, _ caller: Principal = Principal(), in state: V2AuthStore) -> Bool {
-        guard state.isEnabled || state.v3.isEnabled else { return true }
-        let isV2User = state.isEnabled && caller.v2.flatMap { state.user($0) } != nil
+    package func allows(_ rule: AccessRule, _ caller: Principal = Principal(), in state: AuthStores) -> Bool {
+        guard state.v2.isEnabled || state.v3.isEnabled else { return true }
+        let isV2User = state.v2.isEnabled && caller.v2.flatMap { state.v2.user($0) } != nil
         let isV3User = state.v3.isEnabled && caller.v3.flatMap { state.v3.user($0) } != nil
-        let isV2Root = isV2User && state.isRoot(caller.v2)
+        let isV2Root = isV2User && state.v2.isRoot(caller.v2)
         let isV3Root = isV3User && state.v3.isRoot(caller.v3)
         return switch rule {
         case .anyone: true
         // etcd's v2 clients read the member list before they authenticate.
         case .clusterInfo(.v2): !state.v3.isEnabled || openKeys.contains(.v2) || isV2User || isV3User
         case .clusterInfo(.v3): !state.v3.isEnabled && openKeys.contains(.v3) || isV2User || isV3User
-        case .keys(.v2): state.isEnabled || openKeys.contains(.v2)
+        case .keys(.v2): state.v2.isEnabled || openKeys.contains(.v2)
         case .keys(.v3): state.v3.isEnabled || openKeys.contains(.v3)
         case .v3KeysAsUser: state.v3.isEnabled ? isV3User : openKeys.contains(.v3)
         case .v3Account: state.v3.isEnabled ? isV3User : isV2Root
         case .root: isV2Root || isV3Root
-        case .rootOf(.v2, _): state.isEnabled ? isV2Root : isV3Root
+        case .rootOf(.v2, _): state.v2.isEnabled ? isV2Root : isV3Root
         case .rootOf(.v3, _): state.v3.isEnabled ? isV3Root : isV2Root
         }
     }
 
     /// Whether a proposal is an anonymous write to closed keys. A lagging follower forwards such writes until it has applied the
     /// switch, so the leader checks them again. Apply cannot do this: `openKeys` is not replicated.
-    package func rejectsForwarded(_ payload: EntryPayload, in state: V2AuthStore) -> Bool {
+    package func rejectsForwarded(_ payload: EntryPayload, in state: AuthStores) -> Bool {
         let api: API? = payload.kind == EntryKind.keys.rawValue ? .v2 : payload.kind == EntryKind.mvcc.rawValue ? .v3 : nil
         guard let api, !allows(.keys(api), in: state) else { return false }
         // The cluster's own entries, such as expiry, have no client.

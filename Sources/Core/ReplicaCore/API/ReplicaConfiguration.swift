@@ -11,7 +11,7 @@ package struct ReplicaConfiguration: Sendable {
     package var clientURLs: [String]
     /// The identity for a new data directory. An existing directory stores its own.
     package var member: MemberID
-    package var cluster: MemberID
+    package var cluster: ClusterID
     /// The initial members for a new data directory. Empty means this member only.
     package var initialMembers: [Member] = []
     /// Whether a new data directory starts with an empty log and catches up from the existing members.
@@ -73,7 +73,7 @@ package struct ReplicaConfiguration: Sendable {
     package var accessPolicy = AccessPolicy()
 
     package init(
-        name: String, peerURLs: [String], clientURLs: [String], member: MemberID, cluster: MemberID
+        name: String, peerURLs: [String], clientURLs: [String], member: MemberID, cluster: ClusterID
     ) {
         self.name = name
         self.peerURLs = peerURLs

@@ -3,9 +3,9 @@ import Replication
 
 /// An event for the operator, which the server writes to its log.
 package enum ReplicaLogEvent: Sendable {
-    case founded(MemberID, cluster: MemberID)
+    case founded(MemberID, cluster: ClusterID)
     /// - Parameter version: The cluster version as applied on this member; may be empty.
-    case restarting(MemberID, cluster: MemberID, commit: Index, version: String)
+    case restarting(MemberID, cluster: ClusterID, commit: Index, version: String)
     case treeRebuilt(from: Index)
     /// The file's WAL is corrupt, so its whole contents are verified before use.
     case verifyingStateDatabase(file: String)
@@ -26,23 +26,23 @@ package enum ReplicaLogEvent: Sendable {
     case v2AuthDisabled
     case v3AuthEnabled
     case v3AuthDisabled
-    case joining(MemberID, cluster: MemberID)
+    case joining(MemberID, cluster: ClusterID)
     /// `--force-new-cluster` has made this the only member.
-    case forcedNewCluster(MemberID, cluster: MemberID, commit: Index, hadOtherMembers: Bool)
+    case forcedNewCluster(MemberID, cluster: ClusterID, commit: Index, hadOtherMembers: Bool)
     /// `--force-new-cluster` has committed entries whose outcome was unknown. Carries their description.
     case assumedCommitted(String)
     /// `--force-new-cluster` was already set at the previous start, as the file `marker` records.
     case forceIgnored(marker: String)
-    case memberRemoved(MemberID, cluster: MemberID)
+    case memberRemoved(MemberID, cluster: ClusterID)
     /// This member was removed from the cluster.
     case removed
-    case memberAdded(MemberID, peerURLs: [String], isLearner: Bool, cluster: MemberID)
+    case memberAdded(MemberID, peerURLs: [String], isLearner: Bool, cluster: ClusterID)
     case memberUpdated(MemberID, peerURLs: [String])
     case memberPromoted(MemberID)
     /// `before` is empty if the cluster had no version.
     case clusterVersionSet(String, before: String)
     case formatRaised(to: Int)
-    case published(name: String, clientURLs: [String], cluster: MemberID)
+    case published(name: String, clientURLs: [String], cluster: ClusterID)
     case logCompacted(upTo: Index)
     /// The rows that a compaction of the v3 history made invisible are deleted.
     case storeCompacted(revision: Int64, nanoseconds: Int64)

@@ -6,14 +6,14 @@ import Raft
 package final class Accounts: ReplicaComponent {
     let context: ReplicaContext
     /// The state as applied on this member.
-    package private(set) var store: V2AuthStore
+    package private(set) var store: AuthStores
     /// Incremented on every change of `store`.
     package private(set) var version: UInt64 = 0
     package let tokens: Guarded<SimpleTokenStore>
     private let membership: Membership
     private let proposals: Proposals
 
-    init(_ context: ReplicaContext, _ store: V2AuthStore, _ membership: Membership, _ proposals: Proposals) {
+    init(_ context: ReplicaContext, _ store: AuthStores, _ membership: Membership, _ proposals: Proposals) {
         self.context = context
         self.store = store
         self.membership = membership
@@ -67,7 +67,7 @@ package final class Accounts: ReplicaComponent {
     // MARK: Applied entries
 
     func handleApplied(_ batch: AppliedBatch) {
-        if let store = batch.authStore { update(store) }
+        if let store = batch.authStores { update(store) }
         // Logins go through the log, so every member learns of them.
         for index in batch.results.indices {
             guard case .v3Auth(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
@@ -76,7 +76,7 @@ package final class Accounts: ReplicaComponent {
         }
     }
 
-    func update(_ new: V2AuthStore) {
+    func update(_ new: AuthStores) {
         let old = store
         guard new != old else { return }
         store = new
@@ -85,9 +85,9 @@ package final class Accounts: ReplicaComponent {
             tokens.withValue { $0.removeAll() }
             logEvent(new.v3.isEnabled ? .v3AuthEnabled : .v3AuthDisabled)
         }
-        if new.isEnabled, !old.isEnabled {
-            logEvent(.v2AuthEnabled(guestHasFullAccess: new.role(BuiltIn.guest)?.permissions == .everything))
-        } else if old.isEnabled, !new.isEnabled {
+        if new.v2.isEnabled, !old.v2.isEnabled {
+            logEvent(.v2AuthEnabled(guestHasFullAccess: new.v2.role(BuiltIn.guest)?.permissions == .everything))
+        } else if old.v2.isEnabled, !new.v2.isEnabled {
             logEvent(.v2AuthDisabled)
         }
     }

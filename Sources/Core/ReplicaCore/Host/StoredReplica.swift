@@ -29,7 +29,7 @@ package struct StoredReplica {
     }
 
     let member: MemberID
-    let cluster: MemberID
+    let cluster: ClusterID
     let log: Log
     let state: AppliedState
     let durable: Index
@@ -38,7 +38,7 @@ package struct StoredReplica {
     /// - Parameters:
     ///   - durable: The index up to which the state database survives a power failure.
     ///   - isDiverged: Whether an earlier run has called `ReplicaFiles.recordDivergence`.
-    package init(member: MemberID, cluster: MemberID, log: Log, state: AppliedState, durable: Index, isDiverged: Bool) {
+    package init(member: MemberID, cluster: ClusterID, log: Log, state: AppliedState, durable: Index, isDiverged: Bool) {
         self.member = member
         self.cluster = cluster
         self.log = log

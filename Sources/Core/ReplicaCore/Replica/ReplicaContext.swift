@@ -5,7 +5,7 @@ import Raft
 final class ReplicaContext {
     let configuration: ReplicaConfiguration
     let id: MemberID
-    let cluster: MemberID
+    let cluster: ClusterID
     /// Nanoseconds.
     let requestTimeout: Int64
     let proposer: Proposer

@@ -41,7 +41,7 @@ package final class AccessGate {
 
     /// Whether `rule` allows a request immediately and without credentials.
     package func isOpenToAll(_ rule: AccessRule) -> Bool {
-        !rule.isLinearizable && authorizer.policy.allows(rule, in: replica.authStore)
+        !rule.isLinearizable && authorizer.policy.allows(rule, in: replica.authStores)
     }
 
     /// Sets the caller's identities and reports nil if the handler may run. `then` is called once, possibly before this returns.
@@ -58,9 +58,9 @@ package final class AccessGate {
 
     /// Whether an admitted caller still passes `rule`, for a handler that has waited. A password change invalidates an identity.
     package func stillAllows(_ caller: V3Caller?, _ rule: AccessRule) -> Bool {
-        let state = replica.authStore
+        let state = replica.authStores
         var principal = AccessPolicy.Principal()
-        if let identity = caller?.v2Identity, state.user(identity.user)?.password == identity.password {
+        if let identity = caller?.v2Identity, state.v2.user(identity.user)?.password == identity.password {
             principal.v2 = identity.user
         }
         if let identity = caller?.identity, state.v3.user(identity.user)?.password == identity.password {
@@ -113,7 +113,7 @@ package final class AccessGate {
     }
 
     private func v2Identity(of name: AuthName) -> V3Caller.Identity? {
-        guard replica.isV2AuthEnabled, let user = replica.authStore.user(name) else { return nil }
+        guard replica.isV2AuthEnabled, let user = replica.authStores.v2.user(name) else { return nil }
         return V3Caller.Identity(user: name, password: user.password)
     }
 

@@ -34,7 +34,7 @@ package final class Authenticator {
 
     init(replica: any ReplicaBackend, hasher: PasswordHasher) {
         self.replica = replica
-        passwords = CredentialCache(hasher) { [replica] in replica.authStore.user($0)?.password }
+        passwords = CredentialCache(hasher) { [replica] in replica.authStores.v2.user($0)?.password }
     }
 
     /// Returns the cached verdict if this connection has sent the same header before.
@@ -70,6 +70,6 @@ package final class Authenticator {
     private func verdictFromCertificate(_ request: HTTPRequest) -> Verdict {
         // For v2 keys only, a proxy's certificate counts for its clients, as in etcd.
         let name = request.connectionCommonName
-        return !name.isEmpty && replica.authStore.user(name) != nil ? .user(name) : .guest
+        return !name.isEmpty && replica.authStores.v2.user(name) != nil ? .user(name) : .guest
     }
 }

@@ -73,7 +73,7 @@ package final class V3Authorizer {
         if !store.allows(caller.identity?.user, operation) { throw .permissionDenied }
     }
 
-    private var areKeysClosed: Bool { backend.isV2AuthEnabled && !policy.allows(.keys(.v3), in: backend.authStore) }
+    private var areKeysClosed: Bool { backend.isV2AuthEnabled && !policy.allows(.keys(.v3), in: backend.authStores) }
 
     /// Whether a read result may still be returned: the permission may have been revoked during the read.
     package func mayStillRead(_ caller: V3Caller, _ operation: Operation) -> Bool {

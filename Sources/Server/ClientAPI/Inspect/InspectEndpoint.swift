@@ -36,7 +36,7 @@ final class InspectEndpoint {
             authenticate(request, caller, in: space, on: exchange) { [self] user in
                 let work = InspectQuery(
                     query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
-                    access: replica.authStore, origin: origin(for: user, in: space),
+                    access: replica.authStores, origin: origin(for: user, in: space),
                     archiver: (replica as? any InspectionBackend)?.archiverStatus ?? ArchiverStatus())
                 caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.run(work, caller, $0, on: exchange) }
             }
@@ -67,13 +67,13 @@ final class InspectEndpoint {
             }
         }
         context.gate.authenticator.authenticate(request, of: caller, on: exchange) { [context] verdict in
-            let access = context.replica.authStore
+            let access = context.replica.authStores
             guard context.authorizer.policy.allows(.keys(.v2), in: access) else { return Self.reject(exchange, .denied) }
             // The v2 API accepts a proxy's certificate for its clients, but that grants them only the current keys.
             let isAnonymous = request.bytes(of: .authorization)?.isEmpty != false && caller.commonName.isEmpty
             switch isAnonymous ? .guest : verdict {
             case .user(let name): body(name)
-            case .guest where access.role(BuiltIn.guest)?.permissions.read?.isEmpty == false: body(nil)
+            case .guest where access.v2.role(BuiltIn.guest)?.permissions.read?.isEmpty == false: body(nil)
             case .guest, .rejected: Self.reject(exchange, .denied)
             }
         }
@@ -98,7 +98,7 @@ final class InspectEndpoint {
             defer { extendLifetime(permit) }
             timer.cancel()
             caller.clearCancelHandlers()
-            guard replica.authStore == query.access, !replica.isQuarantined else {
+            guard replica.authStores == query.access, !replica.isQuarantined else {
                 return Self.reject(exchange, .init(.busy, "the permissions changed during the query; try again"))
             }
             switch result {
@@ -113,7 +113,7 @@ final class InspectEndpoint {
     private func origin(for user: AuthName?, in space: KeySpace) -> Inspect.Origin {
         let principal = space == .v2 ? AccessPolicy.Principal(v2: user) : AccessPolicy.Principal(v3: user)
         let rule = AccessRule.clusterInfo(space == .v2 ? .v2 : .v3)
-        return origin(withPeers: context.authorizer.policy.allows(rule, principal, in: replica.authStore))
+        return origin(withPeers: context.authorizer.policy.allows(rule, principal, in: replica.authStores))
     }
 
     private func origin(withPeers: Bool) -> Inspect.Origin {

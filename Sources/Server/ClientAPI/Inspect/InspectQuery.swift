@@ -13,7 +13,7 @@ struct InspectQuery: Sendable {
     let body: ByteBuffer
     let isSerializable: Bool
     let user: AuthName?
-    let access: V2AuthStore
+    let access: AuthStores
     let origin: Inspect.Origin
     var archiver = ArchiverStatus()
 

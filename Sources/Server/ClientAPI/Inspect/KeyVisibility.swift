@@ -5,11 +5,11 @@ import MVCC
 /// The keys of a selection that a caller may see in the history and in the usage: those that they may read now.
 struct KeyVisibility: Sendable {
     private let keys: KeySelection
-    private let access: V2AuthStore
+    private let access: AuthStores
     /// The caller's name in the API of the keys; nil for a guest, or while that API's authentication is off.
     private let user: AuthName?
 
-    init(_ keys: KeySelection, to user: AuthName?, in access: V2AuthStore) {
+    init(_ keys: KeySelection, to user: AuthName?, in access: AuthStores) {
         (self.keys, self.user, self.access) = (keys, user, access)
     }
 
@@ -43,7 +43,7 @@ struct KeyVisibility: Sendable {
 
     /// The v2 patterns as sorted, disjoint ranges.
     private var readablePaths: [KeyRange] {
-        let ranges = access.readablePatterns(user).flatMap { pattern -> [KeyRange] in
+        let ranges = access.v2.readablePatterns(user).flatMap { pattern -> [KeyRange] in
             let range =
                 pattern.last == UInt8(ascii: "*") ? KeySelection(.v2, prefix: pattern.dropLast()).range : KeyRange(pattern)
             return range.start.last == UInt8(ascii: "/") ? [KeyRange(range.start.dropLast()), range] : [range]
@@ -61,12 +61,12 @@ struct KeyVisibility: Sendable {
     private func allows(_ key: [UInt8]) -> Bool {
         guard keys.space == .v2 else { return access.v3.allows(user, .read, KeyRange(key)) }
         // The v2 API reads the same node with and without a trailing slash.
-        let isReadable = [key, key + [UInt8(ascii: "/")]].contains { access.allows(user, .read, $0, recursive: false) }
+        let isReadable = [key, key + [UInt8(ascii: "/")]].contains { access.v2.allows(user, .read, $0, recursive: false) }
         return isReadable && (seesHiddenNodes || startOfHiddenName(in: key) == nil)
     }
 
     /// The v2 API never lists hidden nodes, so their names are revealed only to callers who may also download a backup.
-    private var seesHiddenNodes: Bool { access.isEnabled ? access.isRoot(user) : !access.v3.isEnabled }
+    private var seesHiddenNodes: Bool { access.v2.isEnabled ? access.v2.isRoot(user) : !access.v3.isEnabled }
 
     /// The offset of the first hidden segment that the caller did not name.
     private func startOfHiddenName(in path: [UInt8]) -> Int? {

@@ -155,7 +155,7 @@ package final class ClientRouter: HTTPResponder {
     /// The only path to `serve`. A request that needs authorization waits until this member has loaded its users.
     private func admit(_ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange) {
         let rule = route.accessRule(for: request.verb)
-        let isOpenToAll = rule == .anyone || replica.map { configuration.accessPolicy.allows(rule, in: $0.authStore) } == true
+        let isOpenToAll = rule == .anyone || replica.map { configuration.accessPolicy.allows(rule, in: $0.authStores) } == true
         if isOpenToAll, !rule.isLinearizable { return serve(route, request, path, query: query, by: nil, on: exchange) }
         guard let endpoints else { return startupQueue.enqueue(request, on: exchange) { Self.reject($0, route, on: exchange) } }
         endpoints.admit(request, rule, on: exchange) { [self] in serve(route, request, path, query: query, by: $0, on: exchange) }

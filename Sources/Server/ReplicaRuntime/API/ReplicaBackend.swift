@@ -69,12 +69,12 @@ package protocol ReplicaBackend: AnyObject {
     var followers: [FollowerRecord]? { get }
     var appendCounts: (received: UInt64, sent: UInt64) { get }
     /// The users, roles and authentication switches as applied on this member.
-    var authStore: V2AuthStore { get }
-    /// Changes whenever `authStore` changes.
+    var authStores: AuthStores { get }
+    /// Changes whenever `authStores` changes.
     var authVersion: UInt64 { get }
-    /// A fast path for `authStore.isEnabled`, which every request checks.
+    /// A fast path for `authStores.v2.isEnabled`, which every request checks.
     var isV2AuthEnabled: Bool { get }
-    /// Called on the event loop after `authStore` has changed. There is only one observer.
+    /// Called on the event loop after `authStores` has changed. There is only one observer.
     var onAuthChange: (() -> Void)? { get set }
 
     /// Changes v2 users or roles, and completes when the change is applied on this member.

@@ -22,11 +22,11 @@ extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBacke
     package var members: [MemberRecord] { view.members }
     package var isLearner: Bool { view.isLearner }
     package var alarms: [MemberAlarm] { view.alarms }
-    package var authStore: V2AuthStore { view.authStore }
-    package var v3AuthStore: V3AuthStore { view.authStore.v3 }
+    package var authStores: AuthStores { view.authStores }
+    package var v3AuthStore: V3AuthStore { view.authStores.v3 }
     package var authVersion: UInt64 { view.authVersion }
-    package var isV2AuthEnabled: Bool { view.authStore.isEnabled }
-    package var isV3AuthEnabled: Bool { view.authStore.v3.isEnabled }
+    package var isV2AuthEnabled: Bool { view.authStores.v2.isEnabled }
+    package var isV3AuthEnabled: Bool { view.authStores.v3.isEnabled }
     package var storeBytes: (total: UInt64, inUse: UInt64) { view.storeBytes }
     package var maxStoreBytes: UInt64 { link.storeLimit.maxBytes(now: storeBytes.total) }
     package var freeDiskBytes: UInt64? { link.storeLimit.freeDiskBytes }
@@ -41,7 +41,7 @@ extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBacke
 
     package func user(ofToken digest: [UInt8]) -> AuthName? {
         let (view, now) = (view, WallClock.monotonic)
-        return link.tokens.withValue { $0.user(digest, view.authStore.v3, version: view.authVersion, at: now) }
+        return link.tokens.withValue { $0.user(digest, view.authStores.v3, version: view.authVersion, at: now) }
     }
 
     // MARK: Statistics

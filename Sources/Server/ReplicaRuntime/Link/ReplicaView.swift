@@ -12,7 +12,7 @@ final class ReplicaView: Sendable {
     let status: ReplicaStatus
     /// `status.now` minus the boot time, with which it advances.
     let clockOffset: Int64
-    let authStore: V2AuthStore
+    let authStores: AuthStores
     let authVersion: UInt64
     let members: [MemberRecord]
     let isLearner: Bool
@@ -27,7 +27,7 @@ final class ReplicaView: Sendable {
         self.number = number
         status = replica.statistics.status
         clockOffset = status.now - WallClock.bootTime
-        authStore = replica.accounts.store
+        authStores = replica.accounts.store
         authVersion = replica.accounts.version
         members = replica.membership.records
         reads = replica.reads.view

@@ -53,7 +53,7 @@ final class HandshakeProbe {
     init(as own: ImportVote, client: PeerClient, listen: @escaping @Sendable (SecondaryProtocol) -> Void) throws {
         let recorder = Recorder()
         let program = MemberProgram(release: BuildVersion.etclite, etcdVersion: BuildVersion.etcdCompatibility)
-        let identity = PeerIdentity(cluster: MemberID(own.cluster), member: MemberID(own.member), program: program)
+        let identity = PeerIdentity(cluster: ClusterID(own.cluster), member: MemberID(own.member), program: program)
         self.recorder = recorder
         links = try client.loop.submit { () -> NIOLoopBound<PeerLinks> in
             var limits = PeerLimits()

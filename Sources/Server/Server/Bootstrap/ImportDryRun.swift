@@ -147,7 +147,7 @@ struct ImportDryRun {
         let vote = rehearsal.vote
         report(
             "data",
-            "member \(MemberID(vote.member)) of cluster \(MemberID(vote.cluster)), revision \(vote.contents.revision), "
+            "member \(MemberID(vote.member)) of cluster \(ClusterID(vote.cluster)), revision \(vote.contents.revision), "
                 + "\(rehearsal.stateBytes >> 20 + 1) MiB after the conversion")
         for notice in rehearsal.notices { report("warning", notice) }
         let comparison = ImportComparison(vote, others: [])

@@ -143,7 +143,7 @@ struct ImportElection {
         let own = files.vote
         log.notice(
             """
-            importing etcd member \(MemberID(own.member)) of cluster \(MemberID(own.cluster)), whose log ends at index \
+            importing etcd member \(MemberID(own.member)) of cluster \(ClusterID(own.cluster)), whose log ends at index \
             \(own.log.lastIndex) in term \(own.log.lastTerm)
             """)
         let source = try elect()

@@ -306,7 +306,7 @@ final class ServerLifecycle: @unchecked Sendable {
             try directory.requireNoRemains()
             let bootstrap = try resolveBootstrapCluster(handlers)
             settings.member = MemberID(bootstrap.localID)
-            settings.cluster = MemberID(bootstrap.clusterID)
+            settings.cluster = ClusterID(bootstrap.clusterID)
             settings.isJoining = bootstrap.isJoining
             let members = bootstrap.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }

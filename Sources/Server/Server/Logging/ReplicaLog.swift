@@ -15,7 +15,7 @@ final class ReplicaLog: Sendable {
     /// The last known leader, for the "lost leader" line.
     private let leader = Mutex<MemberID?>(nil)
     /// Known from the first event of a start on.
-    private let identity = Mutex<(member: MemberID, cluster: MemberID)>((.none, .none))
+    private let identity = Mutex<(member: MemberID, cluster: ClusterID)>((.none, ClusterID(0)))
 
     func write(_ event: PeerLogEvent) { PeerLog(local: identity.withLock(\.member)).write(event) }
 

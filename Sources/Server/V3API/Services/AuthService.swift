@@ -83,7 +83,7 @@ final class AuthService {
     {
         guard context.replica.isV2AuthEnabled else { return completion(.failure(.authenticationOff)) }
         context.gate.authenticator.passwords.check(password, of: user, for: caller) { [context] verdict in
-            guard verdict == .valid, context.replica.authStore.isRoot(user) else {
+            guard verdict == .valid, context.replica.authStores.v2.isRoot(user) else {
                 return completion(.failure(.authenticationOff))
             }
             var response = Etcdserverpb_AuthenticateResponse()

@@ -20,7 +20,7 @@ struct HistoryInventory {
     private static let maxWait = 60 * HistorySettings.second
 
     private let writer: HistoryWriter
-    private let cluster: MemberID
+    private let cluster: ClusterID
     /// The last index of the Raft log when the process started.
     private let logEnd: UInt64
     private let report: (ArchiverEvent) -> Void
@@ -33,7 +33,7 @@ struct HistoryInventory {
     private var isListingFailing = false
     private var listedAt: Int64?
 
-    init(_ writer: HistoryWriter, cluster: MemberID, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
+    init(_ writer: HistoryWriter, cluster: ClusterID, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
         (self.writer, self.cluster, self.logEnd, self.report) = (writer, cluster, logEnd, report)
     }
 
@@ -120,7 +120,7 @@ struct HistoryInventory {
     }
 
     private func readHeader(_ found: Unread, modified: Int64?, at time: ArchiverTime) throws(StorageError) -> (
-        HistoryItem, MemberID
+        HistoryItem, ClusterID
     )? {
         if found.file.isBase {
             let base = try BaseSnapshot(found.file, in: writer.directory)

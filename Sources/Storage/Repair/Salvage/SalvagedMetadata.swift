@@ -9,7 +9,7 @@ import StorageFiles
 struct SalvagedMetadata {
     var ttlClockOffset: Int64 = 0
     private(set) var format = FormatVersion.initial
-    private(set) var access = V2AuthStore()
+    private(set) var access = AuthStores()
     private(set) var members: [Member] = []
     private(set) var leases: [Int64: Int64] = [:]
     private(set) var hasAllMembers = true
@@ -32,8 +32,8 @@ struct SalvagedMetadata {
         hasAllV2Access = tables.isComplete("v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_role_permissions")
         hasAllV3Access = tables.isComplete("v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_role_permissions")
         // Authentication cannot be enabled without a root user. If it can have been, and the switch is lost, it is on.
-        if !tables.isComplete("v2_auth"), !tables.isComplete("v2_users") || access.user(BuiltIn.root) != nil {
-            access = V2AuthStore(isEnabled: true, users: access.users, roles: access.roles, v3: access.v3)
+        if !tables.isComplete("v2_auth"), !tables.isComplete("v2_users") || access.v2.user(BuiltIn.root) != nil {
+            access.v2 = V2AuthStore(isEnabled: true, users: access.v2.users, roles: access.v2.roles)
         }
         if !tables.isComplete("v3_auth"), !tables.isComplete("v3_users") || access.v3.user(BuiltIn.root) != nil {
             access.v3 = V3AuthStore(isEnabled: true, revision: 1, users: access.v3.users, roles: access.v3.roles)
@@ -45,7 +45,7 @@ struct SalvagedMetadata {
     /// Repeats an entry that took effect.
     mutating func apply(_ payload: EntryPayload) {
         switch EntryKind(rawValue: payload.kind) {
-        case .v2Auth: if let command = V2AuthCodec.decode(payload) { _ = access.apply(command) }
+        case .v2Auth: if let command = V2AuthCodec.decode(payload) { _ = access.v2.apply(command) }
         case .clock: ttlClockOffset = ClockCodec.decode(payload)?.ttlClockOffset ?? ttlClockOffset
         case .v3Auth: if let command = V3AuthCodec.decode(payload) { _ = access.v3.apply(command) }
         case .membership:
@@ -81,7 +81,7 @@ struct SalvagedMetadata {
                     + "\(SalvagedMetadata.secondsOfLostLease) s, and those without keys may be missing")
         }
         let apis = [
-            ("v2", hasAllV2Access, access.isEnabled, access.user(BuiltIn.root) != nil),
+            ("v2", hasAllV2Access, access.v2.isEnabled, access.v2.user(BuiltIn.root) != nil),
             ("v3", hasAllV3Access, access.v3.isEnabled, access.v3.isRoot(BuiltIn.root)),
         ]
         for (api, isComplete, isEnabled, hasRoot) in apis where !isComplete {
@@ -98,7 +98,7 @@ struct SalvagedMetadata {
                         + "and create the users again before clients connect")
             }
             if api == "v2" {
-                access = V2AuthStore(isEnabled: false, users: [], roles: [], v3: access.v3)
+                access.v2 = V2AuthStore()
             } else {
                 access.v3 = V3AuthStore()
             }

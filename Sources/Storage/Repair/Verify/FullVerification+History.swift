@@ -4,7 +4,7 @@ import StorageFiles
 
 extension FullVerification {
     /// Verifies the pages of each segment, the keys of each base snapshot, and that the files form one history.
-    func checkHistory(cluster: MemberID?) {
+    func checkHistory(cluster: ClusterID?) {
         let opened = attempt(directory.history) { () throws(StorageError) in try HistoryDirectory(of: directory, cluster: cluster)
         }
         guard let history = opened else { return }

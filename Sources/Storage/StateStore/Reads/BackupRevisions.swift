@@ -11,7 +11,7 @@ package struct BackupRevisions {
     /// The compaction revision; earlier revisions cannot be read.
     package let compacted: Int64
     /// The users and roles of both APIs.
-    package let access: V2AuthStore
+    package let access: AuthStores
     package let hasV2Keys: Bool
     private let rows: MVCCReader
 

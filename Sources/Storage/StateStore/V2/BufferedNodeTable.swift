@@ -255,7 +255,7 @@ package final class BufferedNodeTable: NodeTable {
 
     package func setMembers(_ members: [Member]) { active.members = members }
 
-    package func setAccess(_ access: V2AuthStore) { active.access = access }
+    package func setAccess(_ access: AuthStores) { active.access = access }
 
     /// Freezes the active buffer and returns it for flushing; nil while the previous flush is running.
     package func freeze(_ state: StateMetadata) -> WriteBuffer? {

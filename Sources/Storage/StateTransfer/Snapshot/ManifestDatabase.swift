@@ -10,7 +10,7 @@ import V2Store
 /// The `backup` table of a backup, a base snapshot or a Raft snapshot.
 package struct CopyManifest: Equatable, Sendable {
     package var member: MemberID
-    package var cluster: MemberID
+    package var cluster: ClusterID
     package var applied: LogPosition
     package var keysIndex: UInt64
     /// The time of the newest applied entry, in nanoseconds since 1970 UTC.
@@ -99,7 +99,7 @@ enum ManifestDatabase {
             """)
         defer { row.reset() }
         guard try row.step(), let member = MemberID(hex: row.text(0)),
-            let cluster = MemberID(hex: row.text(1)), row.integer(2) >= 0, row.integer(3) >= 0, row.integer(4) >= 0,
+            let cluster = ClusterID(hex: row.text(1)), row.integer(2) >= 0, row.integer(3) >= 0, row.integer(4) >= 0,
             let logChecksum = UInt32(exactly: row.integer(10))
         else {
             throw .corrupted(file: connection.path, location: "table backup", reason: "it is empty, or a value is out of range")

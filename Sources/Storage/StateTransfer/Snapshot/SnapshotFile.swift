@@ -32,7 +32,7 @@ package enum SnapshotFile {
     /// Checks that a received, untrusted file belongs to this cluster and can be installed: the schema, the manifest, the
     /// counters and, whatever its size, `StateCheck`.
     package static func verify(
-        _ path: String, cluster: MemberID, cancellation: CancellationToken = CancellationToken()
+        _ path: String, cluster: ClusterID, cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(path, followLinks: false)
         guard let connection = try ManifestDatabase.open(path, cancellation) else {

@@ -18,7 +18,7 @@ package final class World {
     package var tracesMessages = false
 
     static let maxV2Events = 100
-    static let cluster = MemberID(0xC0FFEE)
+    static let cluster = ClusterID(0xC0FFEE)
     /// 2026-01-01 in nanoseconds since 1970 UTC. Wall clocks start near this time.
     static let wallClockStart: Int64 = 1_767_225_600_000_000_000
 
