@@ -379,7 +379,8 @@ package final class LogStore {
 
     private func shouldVacuum(_ maxFreePageBytes: Int) throws(StorageError) -> Bool {
         let pages = try connection.integer("PRAGMA freelist_count") ?? 0
-        let (free, used) = (Int(pages) * frameBytes, try bytesUsed())
+        let free = Int(pages) * frameBytes
+        let used = try bytesUsed()
         guard free > max(maxFreePageBytes, used), used <= LogStore.maxVacuumBytes else { return false }
         // The rebuilt log goes through the WAL.
         guard let freeOnDisk = FileOperations.freeBytes(connection.path) else { return true }
@@ -475,7 +476,8 @@ extension LogStore {
     package func compactStep(upTo target: Index, shouldStop: (_ freedBytes: Int) -> Bool = { _ in false }) throws(StorageError)
         -> Bool
     {
-        let (start, last) = (compactionPoint.position.index.value, min(target, tail.position.index).value)
+        let start = compactionPoint.position.index.value
+        let last = min(target, tail.position.index).value
         guard last > start else { return true }
         let contents = try LogContents(connection)
         Failpoint.hit("log.cut.begin")
@@ -499,7 +501,8 @@ extension LogStore {
         throws(StorageError) -> UInt64
     {
         func freePages() throws(StorageError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
-        let (freeBefore, pageBytes) = (try freePages(), try connection.pageBytes())
+        let freeBefore = try freePages()
+        let pageBytes = try connection.pageBytes()
         var next = start + 1
         while next < limit {
             next = min(limit, next + min(next - start, Self.maxBatchRows))
@@ -520,7 +523,8 @@ extension LogStore {
     /// The last committed entry from before `time`, or else the compaction point. After a step of the clock, the search may find
     /// an earlier such entry.
     package func lastCommittedIndex(before time: Int64) throws(StorageError) -> Index {
-        var (low, high) = (compactionPoint.position.index.value, min(committed, tail.position.index).value)
+        var low = compactionPoint.position.index.value
+        var high = min(committed, tail.position.index).value
         while low < high {
             let middle = high - (high - low) / 2
             // An entry without a time is as old as the one before it.
@@ -619,7 +623,9 @@ extension LogStore {
             throw error
         }
         Failpoint.hit("install.log-reset")
-        (compactionPoint, tail, hardState) = (link, link, state)
+        compactionPoint = link
+        tail = link
+        hardState = state
         advanceCommitIndex(link.position.index)
         try advanceEndMarker()
     }

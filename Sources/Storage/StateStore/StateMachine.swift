@@ -76,8 +76,12 @@ package final class StateMachine {
         applied = state.applied
         frozenUpTo = state.applied
         flushed = state.applied
-        (time, ttlClockOffset, clockSteps, forgetting) = (state.time, state.ttlClockOffset, state.clockSteps, state.forgetting)
-        (clusterVersion, format) = (state.clusterVersion, state.format)
+        time = state.time
+        ttlClockOffset = state.ttlClockOffset
+        clockSteps = state.clockSteps
+        forgetting = state.forgetting
+        clusterVersion = state.clusterVersion
+        format = state.format
         timeline = try reader.timeline()
         members = try reader.members()
         access = try reader.access()
@@ -91,8 +95,11 @@ package final class StateMachine {
         hash.add(mvccStore.table.hash)
         var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
         state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
-        (state.revisions.skipped, state.format) = (mvccStore.skipped, format)
-        (state.ttlClockOffset, state.clockSteps, state.forgetting) = (ttlClockOffset, clockSteps, forgetting)
+        state.revisions.skipped = mvccStore.skipped
+        state.format = format
+        state.ttlClockOffset = ttlClockOffset
+        state.clockSteps = clockSteps
+        state.forgetting = forgetting
         return state
     }
 
@@ -137,7 +144,9 @@ package final class StateMachine {
     private func currentDigest() -> StateDigest? {
         guard !isHashStale else { return nil }
         var digest = StateDigest(position: applied)
-        (digest.revision, digest.compacted, digest.keysIndex) = (mvccStore.current, mvccStore.compacted, tree.index)
+        digest.revision = mvccStore.current
+        digest.compacted = mvccStore.compacted
+        digest.keysIndex = tree.index
         digest.keys = tree.table.hash
         digest.keys.add(mvccStore.table.hash)
         digest.leases = mvccStore.table.leases.grantsSum
@@ -149,7 +158,8 @@ package final class StateMachine {
         guard let step = ClockCodec.decode(entry.payload) else {
             throw .rejected("log index \(entry.index) is a clock entry in a format that this version does not support")
         }
-        (ttlClockOffset, clockSteps) = (step.ttlClockOffset, clockSteps &+ 1)
+        ttlClockOffset = step.ttlClockOffset
+        clockSteps = clockSteps &+ 1
         return .nothing
     }
 
@@ -346,7 +356,8 @@ package final class StateMachine {
         tree.table.resetFilterIfFull()
         mvccStore.table.resetFilterIfFull()
         guard tree.table.cachedCount + mvccStore.table.cachedCount > Self.minBurstKeys else { return nil }
-        let (nodes, keys) = (tree.table.dropCache(), mvccStore.table.dropCache())
+        let nodes = tree.table.dropCache()
+        let keys = mvccStore.table.dropCache()
         return (nodes, keys)
     }
 

@@ -31,7 +31,8 @@ package final class StateReader {
         self.connection = connection
         let schema = try Migrator.version(of: connection)
         let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
-        (self.schema, self.nodeColumns) = (schema, nodeColumns)
+        self.schema = schema
+        self.nodeColumns = nodeColumns
         func prepare(_ sql: String) throws(StorageError) -> Statement {
             try connection.prepare(sql)
         }
@@ -129,7 +130,8 @@ package final class StateReader {
         of path: TreePath, within budget: inout ListingBudget
     ) throws(StorageError) -> [(path: TreePath, node: TreeNode)]? {
         var children: [(path: TreePath, node: TreeNode)] = []
-        var (remaining, isWithin) = (budget, true)
+        var remaining = budget
+        var isWithin = true
         try visitChildren(of: path) { child, node in
             isWithin = remaining.charge(child, node)
             if isWithin { children.append((child, node)) }
@@ -310,7 +312,8 @@ package final class StateReader {
             time: row.integer(2), keysIndex: UInt64(row.integer(3)), hash: hash, clusterVersion: row.text(5))
         state.revisions = MVCCCounters(current: row.integer(9), compacted: row.integer(10), change: row.integer(11))
         state.revisions.skipped = row.integer(12)..<row.integer(13)
-        (state.ttlClockOffset, state.clockSteps) = (row.integer(14), row.integer(17))
+        state.ttlClockOffset = row.integer(14)
+        state.clockSteps = row.integer(17)
         state.forgetting = Forgetting(entry: UInt64(clamping: row.integer(15)), upTo: UInt64(clamping: row.integer(16)))
         guard let format = Schema.format(ofState: Int(row.integer(18))) else {
             throw .rejected("\(connection.path) has the unknown schema number \(row.integer(18)); use the release that wrote it")
@@ -419,7 +422,9 @@ extension StateReader {
     package func keySizes(of keys: KeySelection, after cursor: [UInt8]?, count: Int = 4096) throws(StorageError)
         -> (sizes: [KeySize], next: [UInt8]?)
     {
-        var (sizes, scanned, keyBytes) = ([KeySize](), 0, 0)
+        var sizes = [KeySize]()
+        var scanned = 0
+        var keyBytes = 0
         for range in keys.space == .v3 ? keys.rangesToScan : keys.extent {
             // A client chooses the cursor, so it must not start a scan outside the range.
             let start = cursor.flatMap { $0.compareBytes(to: range.start) < 0 ? nil : $0 }
@@ -432,7 +437,8 @@ extension StateReader {
                 if keys.contains(key) {
                     sizes.append(KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0))
                 }
-                (scanned, keyBytes) = (scanned + 1, keyBytes + key.count)
+                scanned = scanned + 1
+                keyBytes = keyBytes + key.count
                 if scanned >= count || keyBytes >= 4 << 20 { return (sizes, key) }
             }
         }
@@ -471,7 +477,8 @@ extension StateReader {
         }
         let isSingle = range.end == .single || range.end == .before(range.start + [0])
         let path = range.start.isEmpty && !isSingle ? [UInt8(ascii: "/")] : range.start
-        let (first, last) = (split(path), cursor.map(split))
+        let first = split(path)
+        let last = cursor.map(split)
         let isInDirectory = last.map { $0.parent == first.parent } ?? true
         let names =
             isSingle ? KeyRange(Array(first.name), .before(first.name + [0])) : KeySelection(.v2, prefix: Array(first.name)).range

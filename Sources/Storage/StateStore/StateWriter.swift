@@ -124,7 +124,9 @@ package final class StateWriter {
         let reader = try StateReader(connection)
         stored = reader
         let opened = try reader.stateAndLeases()
-        (state, openedLeases, leasesChecksum) = (opened.state, opened.leases, opened.leases.checksum)
+        state = opened.state
+        openedLeases = opened.leases
+        leasesChecksum = opened.leases.checksum
         (members, access) = (try reader.members(), try reader.access())
         checksum = StateChecksum(members, access)
         frames = connection.countFrames()
@@ -152,7 +154,8 @@ package final class StateWriter {
     @discardableResult
     package func write(_ buffer: WriteBuffer) throws(StorageError) -> StateHash {
         Failpoint.hit("tree.write.begin")
-        let (nextMembers, nextAccess) = (buffer.members ?? members, buffer.access ?? access)
+        let nextMembers = buffer.members ?? members
+        let nextAccess = buffer.access ?? access
         let next = buffer.members == nil && buffer.access == nil ? checksum : StateChecksum(nextMembers, nextAccess)
         // This is the only writer, so the result is the same before the transaction as inside it.
         let removedHash = try hashRemoved(by: buffer)
@@ -193,8 +196,12 @@ package final class StateWriter {
             throw error
         }
         Failpoint.hit("tree.write.after-commit")
-        (state, checksum, members, access) = (newState, next, nextMembers, nextAccess)
-        (leasesChecksum, openedLeases) = (changes?.leasesChecksum ?? leasesChecksum, nil)
+        state = newState
+        checksum = next
+        members = nextMembers
+        access = nextAccess
+        leasesChecksum = changes?.leasesChecksum ?? leasesChecksum
+        openedLeases = nil
         updateHistory()
         return removedHash
     }
@@ -316,7 +323,8 @@ package final class StateWriter {
 
     private func remove(_ path: TreePath, _ references: ValueLog.References) throws(StorageError) {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
-        let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
+        let parent = path.bytes[..<slash]
+        let name = path.bytes[(slash + 1)...]
         _ = try values.put(nil, parent: parent, name: name, references)
         try delete.bind(1, text: parent)
         try delete.bind(2, text: name)
@@ -326,7 +334,8 @@ package final class StateWriter {
     /// Writes each path once, so that no lookup can miss a row that is bound but not yet inserted. For a node known to be new,
     /// the lookup of the old value is skipped, and a plain insert suffices, which needs no statement journal.
     private func putNodes(of buffer: WriteBuffer, isFirstTime: Bool, _ references: ValueLog.References) throws(StorageError) {
-        let (changes, newest) = (buffer.changes, buffer.lastChanges.indexes)
+        let changes = buffer.changes
+        let newest = buffer.lastChanges.indexes
         func isNew(_ positions: LastChanges.Indexes) -> Bool { isFirstTime && changes[positions.first].isNew }
         let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
         let new = rows.count(where: isNew)
@@ -345,7 +354,8 @@ package final class StateWriter {
 
     private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ references: ValueLog.References) throws(StorageError) {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
-        let (parent, name) = (path.bytes[..<slash], path.bytes[(slash + 1)...])
+        let parent = path.bytes[..<slash]
+        let name = path.bytes[(slash + 1)...]
         let valueIndex = try isNew ? values.put(new: node) : values.put(node, parent: parent, name: name, references)
         let inserter = isNew ? insert : upsert
         let (row, before) = inserter.next()
@@ -636,7 +646,8 @@ extension StateWriter {
         else {
             return false
         }
-        (bytes, bytesFree) = (Int(total) * 4096, Int(free) * 4096)
+        bytes = Int(total) * 4096
+        bytesFree = Int(free) * 4096
         let spare = spareBytes(isIdle: isIdle) / 4096
         // Each page that is cut off would have to be saved for the transfer.
         guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }

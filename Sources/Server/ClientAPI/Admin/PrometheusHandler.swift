@@ -67,14 +67,18 @@ final class PrometheusHandler {
 
     var ownMetrics: LoopMetrics {
         var own = LoopMetrics(v2Requests: requests.byMethod, checks: readiness?.outcomes ?? [:])
-        (own.healthSuccesses, own.healthFailures) = (health.successes, health.failures)
+        own.healthSuccesses = health.successes
+        own.healthFailures = health.failures
         if let services {
             let metrics = services.context.metrics
-            (own.methods, own.v3) = (services.metrics.map(\.counts), metrics.counts)
-            (own.slowRequests, own.slowReads) = (metrics.slowRequests.total, metrics.slowRequests.slowReads)
+            own.methods = services.metrics.map(\.counts)
+            own.v3 = metrics.counts
+            own.slowRequests = metrics.slowRequests.total
+            own.slowReads = metrics.slowRequests.slowReads
         }
         if let listener {
-            (own.connections, own.handshakes) = (UInt64(listener.connectionCount), UInt64(listener.handshakesInProgress))
+            own.connections = UInt64(listener.connectionCount)
+            own.handshakes = UInt64(listener.handshakesInProgress)
             own.rejectedConnections = listener.rejectedConnectionsTotal
             own.rejectedHandshakes = listener.rejectedHandshakesTotal
         }
@@ -320,7 +324,8 @@ final class PrometheusHandler {
     /// Metrics of the v3 API.
     private func writeMVCC(keys: UInt64?, into page: inout ByteBuffer) {
         guard let services else { return }
-        let (context, now) = (services.context, services.context.kv.revisions)
+        let context = services.context
+        let now = services.context.kv.revisions
         page.writeMetric(
             "etcd_debugging_mvcc_current_revision", .gauge, UInt64(clamping: now.current),
             help: "Current revision of the v3 store.")

@@ -353,7 +353,8 @@ final class ApplyWorker: @unchecked Sendable {
         (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localMember) = (
             old.watched, old.wantsPrevious, old.localMember
         )
-        (stateMachine.isRecording, stateMachine.largeDeletionLimit) = (old.isRecording, old.largeDeletionLimit)
+        stateMachine.isRecording = old.isRecording
+        stateMachine.largeDeletionLimit = old.largeDeletionLimit
         stateMachine.maxResponseBytes = old.maxResponseBytes
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
@@ -375,11 +376,13 @@ final class ApplyWorker: @unchecked Sendable {
     private static func chunks(_ entries: [LogEntry]) -> [ArraySlice<LogEntry>] {
         if entries.bytes <= chunkBytes { return [entries[...]] }
         var chunks: [ArraySlice<LogEntry>] = []
-        var (start, bytes) = (0, 0)
+        var start = 0
+        var bytes = 0
         for (offset, entry) in entries.enumerated() {
             if offset > start, bytes + entry.payload.size > chunkBytes {
                 chunks.append(entries[start..<offset])
-                (start, bytes) = (offset, 0)
+                start = offset
+                bytes = 0
             }
             bytes += entry.payload.size
         }
@@ -439,9 +442,11 @@ final class ApplyWorker: @unchecked Sendable {
     private func flushIfDue(isUrgent: Bool) {
         guard let since = bufferingSince, !stateMachine.isFlushing else { return }
         let now = WallClock.monotonic
-        let (age, idle) = ((now - since) / 1_000_000, (now - lastAppliedAt) / 1_000_000)
+        let age = (now - since) / 1_000_000
+        let idle = (now - lastAppliedAt) / 1_000_000
         guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
-        (bufferingSince, lastFlushAt) = (nil, now)
+        bufferingSince = nil
+        lastFlushAt = now
         headroom = FlushPolicy.headroom(deletedKeys: buffer.largeDeletionKeys, after: headroom)
         flushWorker.handoff.submit(buffer)
     }

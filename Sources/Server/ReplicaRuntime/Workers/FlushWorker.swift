@@ -285,7 +285,8 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private func completeDueVacuumWaiters() {
-        let (isVacuumed, now) = (!needsVacuum && !isCompacting && !hasPinnedRows, WallClock.monotonic)
+        let isVacuumed = !needsVacuum && !isCompacting && !hasPinnedRows
+        let now = WallClock.monotonic
         // A compaction that a reader, a transfer or a full disk holds up may take any time.
         vacuumWaiters.complete { isVacuumed || now >= $0.deadline && (!isCompacting || store.isCompacted(upTo: $0.compacted)) }
     }
@@ -310,7 +311,8 @@ final class FlushWorker: @unchecked Sendable {
     private func compact() throws(StorageError) {
         // The vacuum waits for transfers, and the freelist must stay short. But no download may hold up an erasure.
         if store.isFrozen, !eraser.awaitsCompaction(of: store), try store.isCompactionAheadOfVacuum() {
-            (isCompacting, hasPinnedRows) = (false, true)
+            isCompacting = false
+            hasPinnedRows = true
             return
         }
         let begin = WallClock.monotonic
@@ -321,7 +323,8 @@ final class FlushWorker: @unchecked Sendable {
                 if try store.isCompactionAheadOfVacuum() { return }
             }
             let compacted = store.state.revisions.compacted
-            let (start, rows) = (WallClock.monotonic, store.compactedRows)
+            let start = WallClock.monotonic
+            let rows = store.compactedRows
             let removable = revisionPins.claimRemovable(of: compacted)
             hasPinnedRows = removable < compacted
             isCompacting = try store.compactStep(upTo: removable) { WallClock.monotonic - start > StepSize.targetNanoseconds / 2 }
@@ -408,7 +411,8 @@ final class FlushWorker: @unchecked Sendable {
         let policy = policy(changes: buffer.totalChanges, bytes: buffer.totalBytes)
         // No limit can shorten the flush of a large deletion, so the next buffer may use all of its memory meanwhile.
         if buffer.hasLargeDeletion { overhead.store(0, ordering: .relaxed) }
-        let (deletedKeys, begin) = (buffer.largeDeletionKeys, WallClock.monotonic)
+        let deletedKeys = buffer.largeDeletionKeys
+        let begin = WallClock.monotonic
         let isLong = FlushPolicy.headroom(deletedKeys: deletedKeys) == FlushPolicy.maxHeadroom
         if isLong { logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         var removedHash = StateHash()

@@ -160,7 +160,9 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
-        let (api, timeout, loopCount) = (api, configuration.requestTimeoutMilliseconds, connectionLoopCount)
+        let api = api
+        let timeout = configuration.requestTimeoutMilliseconds
+        let loopCount = connectionLoopCount
         let clients = try ClientLoops(count: loopCount, replicaLoop: loop, api: api, memory: configuration.memory)
         self.clients = clients
         if loopCount > 1 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
@@ -569,7 +571,8 @@ extension ServerLifecycle {
         let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
         // A process that may become a proxy has one connection loop.
         let part = try self.loop.submit { handlers.value.clients.parts[0] }.wait()
-        let (loop, forwarding) = (part.eventLoop, proxy)
+        let loop = part.eventLoop
+        let forwarding = proxy
         let http = try HTTPClient(eventLoop: loop, tls: upstreamTLSPolicy())
         try loop.submit {
             let handler = ProxyHandler(

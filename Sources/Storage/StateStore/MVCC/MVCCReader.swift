@@ -58,7 +58,8 @@ final class MVCCReader {
         try row.bind(2, revision)
         defer { row.reset() }
         guard try row.step() else { return nil }
-        let (change, modified) = (row.integer(1), row.integer(2))
+        let change = row.integer(1)
+        let modified = row.integer(2)
         if modified <= revision, row.isNull(6) { throw missing(change) }
         let state = KeyValue(
             key: key.bytes, value: row.bytes(6), created: row.integer(3), modified: modified, version: row.integer(4),
@@ -162,7 +163,8 @@ final class MVCCReader {
     func lastChange(upTo revision: Int64, among changes: Int64) throws(StorageError) -> Int64 {
         if let lastBound, lastBound.revision == revision { return lastBound.change }
         // The revision is no lower bound: a store imported from etcd has fewer changes than revisions.
-        var (low, high) = (Int64(0), changes)
+        var low = Int64(0)
+        var high = changes
         defer { selectLastUpTo.reset() }
         while low < high {
             let middle = low + (high - low + 1) / 2
@@ -257,7 +259,8 @@ final class MVCCReader {
         /// The next key, with its value if requested.
         func next() throws(StorageError) -> Row? {
             guard try rows.step() else { return nil }
-            let (change, version) = (rows.integer(1), rows.integer(4))
+            let change = rows.integer(1)
+            let version = rows.integer(4)
             if withValues, version != 0, rows.isNull(6) { throw MVCCReader.missing(change, in: file) }
             let state = BorrowedKeyValue(
                 key: rows.borrowedBytes(0), value: rows.borrowedBytes(6), created: rows.integer(3), modified: rows.integer(2),

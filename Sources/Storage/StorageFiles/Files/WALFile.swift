@@ -95,7 +95,8 @@ package enum WALFile {
         }
         var first = frames - 1
         while first > 0, !endsTransaction(first - 1) { first -= 1 }
-        var (position, end) = (headerBytes + first * frameBytes, headerBytes + frames * frameBytes)
+        var position = headerBytes + first * frameBytes
+        var end = headerBytes + frames * frameBytes
         while position < end {
             let bytes = read(descriptor, position, min(end - position, 1 << 20))
             guard !bytes.isEmpty else { throw .failed("\(path) was truncated while it was being read") }
@@ -127,7 +128,8 @@ package enum WALFile {
             return wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) }
         }
         let first = scanValidPrefix(header, frame).committed
-        var (number, end) = (first, first)
+        var number = first
+        var end = first
         while let next = frame(number), next.hasCurrentSalts {
             number += 1
             if next.endsTransaction { end = number }
@@ -154,7 +156,8 @@ package enum WALFile {
         else { return nil }
         let bytes = frameHeaderBytes + pageBytes
         func frame(_ number: Int) -> Frame? { wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) } }
-        var (offsets, count) = ([UInt32: Int](), UInt32(0))
+        var offsets = [UInt32: Int]()
+        var count = UInt32(0)
         for number in 0..<scanValidPrefix(header, frame).committed {
             guard let next = frame(number) else { return nil }
             (offsets[next.page], count) = (headerBytes + number * bytes + frameHeaderBytes, word(next.bytes, 4))
@@ -182,7 +185,8 @@ package enum WALFile {
         /// - Parameter readAheadBytes: The size of each read. A WAL can have tens of thousands of frames, so many are read at
         ///   once, but few enough to stay in the CPU cache and to keep the allocator from mapping new pages each time.
         init?(_ path: String, readAheadBytes: Int = 64 << 10) {
-            (self.path, self.readAheadBytes) = (path, readAheadBytes)
+            self.path = path
+            self.readAheadBytes = readAheadBytes
             descriptor = FileSystem.simulated == nil ? open(path, O_RDONLY | O_CLOEXEC) : -1
             if descriptor < 0, FileSystem.simulated == nil { return nil }
         }
@@ -199,7 +203,8 @@ package enum WALFile {
                 return files.read(path, offset, count).flatMap { $0.count == count ? $0 : nil }
             }
             if offset < start || offset + count > start + block.count {
-                (block, start) = (WALFile.read(descriptor, offset, max(count, readAheadBytes)), offset)
+                block = WALFile.read(descriptor, offset, max(count, readAheadBytes))
+                start = offset
             }
             let position = offset - start
             return position + count <= block.count ? Array(block[position..<position + count]) : nil
@@ -398,7 +403,8 @@ package enum WALFile {
     /// Uses the wall clock, which may have been changed since, so an mtime in the future yields false.
     private static func wasWrittenSinceBoot(_ descriptor: Int32) -> Bool {
         var status = stat()
-        var (now, sinceBoot) = (timespec(), timespec())
+        var now = timespec()
+        var sinceBoot = timespec()
         guard fstat(descriptor, &status) == 0, clock_gettime(CLOCK_REALTIME, &now) == 0,
             clock_gettime(CLOCK_BOOTTIME, &sinceBoot) == 0
         else { return false }
@@ -418,7 +424,8 @@ package enum WALFile {
         mutating func add(_ bytes: ArraySlice<UInt8>, isBigEndian: Bool) {
             // Use locals so that the sums stay in registers; the compiler must assume that `self` may alias the bytes.
             self = bytes.withUnsafeBytes { [self] buffer in
-                var (first, second) = (self.first, self.second)
+                var first = self.first
+                var second = self.second
                 var position = 0
                 while position &+ 8 <= buffer.count {
                     let one = buffer.loadUnaligned(fromByteOffset: position, as: UInt32.self)
