@@ -103,11 +103,8 @@ struct DataDirectoryTests {
         #expect(try data.openForServing() == ["stray"])
         #expect(!FileOperations.exists(data.transfer + "/backup-1.partial"))
         #expect(FileOperations.exists(path + "/stray"), "unknown files are left alone")
-        #expect(throws: StorageError.self) { try data.requireMember() }
         try Logs.createSmall(data.log)
         #expect(data.isInitialised)
-        try StateFixture(data.stateDatabase).close()
-        try data.requireMember()
     }
 
     @Test("A second process is rejected with the pid of the first, until the lock is released")

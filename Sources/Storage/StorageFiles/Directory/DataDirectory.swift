@@ -177,20 +177,6 @@ package final class DataDirectory {
         placement = try LogPlacement(self, in: walDirectory)
     }
 
-    /// For read-only tools: throws unless the directory contains a readable member.
-    package func requireMember() throws(StorageError) {
-        guard FileOperations.isDirectory(path) else { throw .rejected("\(path): no such directory") }
-        try requireOwnLog()
-        for file in [log, stateDatabase] {
-            guard FileOperations.exists(file) else {
-                throw .rejected("\(path) is not an etclite data directory: \(file) is missing")
-            }
-            guard access(file, R_OK) == 0 else {
-                throw .rejected("cannot read \(file): \(FileOperations.errorText(errno)); run this command as the server's user")
-            }
-        }
-    }
-
     /// Takes the lock that keeps a server out.
     package func lock() throws(StorageError) {
         let descriptor = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
