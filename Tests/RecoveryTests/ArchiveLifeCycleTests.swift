@@ -131,6 +131,22 @@ struct ArchiveLifeCycleTests {
         #expect(try archive.pruning(seconds: 15).kept?.index == 20)
     }
 
+    @Test func fileOfUnknownAgeStopsPruningUnlessItIsCorrupt() throws {
+        let archive = try CompressedArchive(ModelLog(clockSteps: [23: 30, 24: -30]))
+        let young = ArchivingMember.segment(23, 24) + ".zst"
+        let source = ArchiveSource(
+            remote: .init(names: archive.names) { (name, target) throws(StorageError) in
+                if young.hasSuffix(name) { throw .failed("Input/output error") }
+                try FileOperations.copy(archive.path + "/" + name, to: target)
+            })
+        let timeline = try ArchivedTimeline(archive.path, source: source)
+        let text = failure { try ArchivePruning(timeline, retention: 15 * HistorySettings.second, now: ModelLog.time(60)) }
+        #expect(text.contains("nothing was removed") && text.contains("Input/output error"), "\(text)")
+
+        try Files.write([1, 2, 3], to: archive.path + young)
+        #expect(try archive.pruning(seconds: 15).kept?.index == 30)
+    }
+
     @Test func corruptOrForeignBaseStopsPruning() throws {
         let (archive, name) = (try CompressedArchive(), ArchivingMember.base(30))
         let forked = try ArchivingMember(archive.scratch("b"), ModelLog(fork: 20)).directory.history + name

@@ -62,7 +62,7 @@ package struct ArchivePruning: Sendable {
         return bases
     }
 
-    /// The first file before `base` whose own newest time is after `limit`. An unreadable file restores nothing, and does not count.
+    /// The first file before `base` whose own newest time is after `limit`. A corrupt file restores nothing, and does not count.
     private static func firstFile(before base: HistoryPosition, of timeline: ArchivedTimeline, laterThan limit: Int128)
         throws(StorageError) -> (file: HistoryFile, time: Int64)?
     {
@@ -70,6 +70,13 @@ package struct ArchivePruning: Sendable {
             let time =
                 if file.isBase { try timeline.position(at: file.start)?.time } else { try timeline.header(of: file)?.maxTime }
             if let time, time > limit { return (file, time) }
+            guard time == nil, let error = timeline.failures[file], !error.isCorruption else { continue }
+            // Another member may have pruned it meanwhile.
+            if !FileOperations.isAbsent(timeline.directory + "/" + file.name) {
+                throw .rejected(
+                    "nothing was removed from \(timeline.path), because the age of \(file.name) is unknown: \(error). "
+                        + "Fix that, or move the file out of the archive")
+            }
         }
         return nil
     }

@@ -23,7 +23,7 @@ package final class ArchivedTimeline {
     /// Ordered by `start`, including those that have failed to open.
     private(set) var listed: [HistoryFile] = []
     let source: ArchiveSource
-    private var failures: [HistoryFile: StorageError] = [:]
+    private(set) var failures: [HistoryFile: StorageError] = [:]
     private var segments: [HistoryFile: SegmentCatalog.Item] = [:]
     private var bases: [HistoryFile: BaseSnapshot] = [:]
     private var timeline: Timeline?
