@@ -12,7 +12,8 @@ import Testing
 struct HostileTests {
     private static func samples(_ server: TestMember) -> [[UInt8]] {
         let identity = PeerIdentity(
-            cluster: ClusterID(0xc1), member: MemberID(1), program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1)
+            cluster: ClusterID(0xc1), member: MemberID(1),
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1)
         )
         func stream(_ purpose: Handshake.Purpose, _ frames: [ByteBuffer]) -> [UInt8] {
             let handshake = Handshake(purpose, from: identity, to: server.id)

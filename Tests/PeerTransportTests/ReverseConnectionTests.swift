@@ -1,6 +1,7 @@
 import Codec
 import NIOCore
 import Raft
+import TLS
 import TestSupport
 import Testing
 
@@ -89,6 +90,17 @@ struct ReverseConnectionTests {
         try one.setPeers([(id, [refusingURL])])
         try expectSnapshotDelivery(from: one, to: two)
         #expect(try one.onLoop { $0.record.events } == [.linkUp(id)])
+    }
+
+    @Test(arguments: [("http", false), ("https", true), ("https", false)])
+    func memberThatRequiresCertificatesOffersOnlyToAVerifiedServer(scheme: String, trustsAnyServer: Bool) throws {
+        var settings = TLSSettings()
+        settings.requiresCertificate = true
+        settings.trustsAnyServer = trustsAnyServer
+        let one = try TestMember(1, tls: TLSPolicy(settings))
+        try one.setPeers([(id, ["\(scheme)://127.0.0.1:1"])])
+        try one.onLoop { $0.links.peers[id]?.offer(.reverseMessages) }
+        #expect(try one.onLoop { $0.links.peers[id]?.offers.count } == (scheme == "https" && !trustsAnyServer ? 1 : 0))
     }
 
     @Test func offerOfAnotherClusterOrOfARemovedMemberIsDeclined() throws {

@@ -4,6 +4,7 @@ import HTTPTransport
 import NIOCore
 import NIOPosix
 import Raft
+import TLS
 import TestSupport
 
 @testable import PeerTransport
@@ -64,7 +65,7 @@ final class TestMember: Sendable {
     init(
         _ id: UInt64, cluster: UInt64 = 0xc1, port: Int = 0, limits: PeerLimits = PeerLimits(),
         http: HTTPServerLimits = .init(),
-        directory: String? = nil, offersConnections: Bool = false
+        directory: String? = nil, offersConnections: Bool = false, tls: TLSPolicy = .system
     ) throws {
         // A fake peer would mistake a reverse connection for the one that it expects.
         var adjusted = limits
@@ -80,7 +81,8 @@ final class TestMember: Sendable {
             let record = PeerRecorder()
             let listener = Listener(responder: Responder(), limits: http, loop: loop)
             let links = PeerLinks(
-                loop: loop, identity: identity, transferDirectory: directory, limits: limits, handlers: Self.handlers(record))
+                loop: loop, identity: identity, transferDirectory: directory, limits: limits, tls: tls,
+                handlers: Self.handlers(record))
             listener.secondaryProtocol = links.secondaryProtocol
             let state = NIOLoopBound(State(listener: listener, links: links, record: record), eventLoop: loop)
             return listener.bind(.tcp(host: "127.0.0.1", port: port)).map { (state, $0 ?? 0) }

@@ -229,9 +229,11 @@ struct LongReadTests {
         try await host.onLoop {
             let proxy = ReplicaProxy(link)
             for _ in 0..<3 {
-                proxy.readAll(ReadCursor(txn), isSerializable: false) { response in responses.change { $0.append(response) } }
+                proxy.readAll(ReadCursor(txn), isSerializable: false, admit: nil) { response in
+                    responses.change { $0.append(response) }
+                }
             }
-            proxy.readAll(ReadCursor(txn), isSerializable: true, onStep: proxy.withdraw) { response in
+            proxy.readAll(ReadCursor(txn), isSerializable: true, admit: nil, onStep: proxy.withdraw) { response in
                 responses.change { $0.append(response) }
             }
         }

@@ -5,7 +5,7 @@
 struct CompareCursor {
     private var compares: ArraySlice<Compare>
     /// The rest of the first compare's range, if it was interrupted.
-    private var rest: KeyRange?
+    private(set) var rest: KeyRange?
     private var hasSeenKey = false
 
     init(_ txn: Txn) { compares = txn.compares[...] }

@@ -33,6 +33,9 @@ package struct KeyRange: Hashable, Sendable {
         }
     }
 
+    /// The size of both bounds.
+    package var bytes: Int { if case .before(let end) = end { start.count + end.count } else { start.count } }
+
     package func contains(_ key: [UInt8]) -> Bool {
         switch end {
         case .single: key == start

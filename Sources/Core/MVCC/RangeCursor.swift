@@ -27,6 +27,8 @@ struct RangeCursor {
     }
 
     private var isSingleKey: Bool { request.range.end == .single }
+    /// The size of the keys at which the cursor continues.
+    var positionBytes: Int { uncounted.reduce(unscanned?.bytes ?? 0) { $0 + $1.bytes } }
     var isFinished: Bool { uncounted.isEmpty && unscanned == nil && candidates.isEmpty }
 
     /// Returns the next keys. `count` and `hasMore` are valid once the cursor is finished.
@@ -105,7 +107,8 @@ struct RangeCursor {
         guard unscanned == nil || candidates.count / 2 >= limit else { return }
         candidates.sort(by: request.precedes)
         while candidates.count > limit { candidateBytes -= candidates.removeLast().bytes }
-        candidates.reverse()
+        // A new array, so that the dropped candidates leave no capacity behind.
+        candidates = Array(candidates.reversed())
     }
 
     private mutating func loadCandidates<View: MVCCView>(_ view: View, _ page: inout RangeLimit) throws(View.Failure)

@@ -19,6 +19,9 @@ package final class ReadCursor {
     /// The remaining operations of the open transactions, the innermost last.
     private var branches: [ArraySlice<Operation>] = []
 
+    /// Up to this size, the keys at which a read continues count as part of its call.
+    private static let smallPositionBytes = 2048
+
     /// - Precondition: No branch of `operation` contains a put or a deletion.
     package init(_ operation: Operation, client: [UInt8] = [], isNewRequest: Bool = false) {
         (self.operation, self.client, self.isNewRequest) = (operation, client, isNewRequest)
@@ -64,7 +67,9 @@ package final class ReadCursor {
                 page.pieces.append(.endTxn)
             }
         } while !isIdle && !limit.isExhausted && !view.shouldYield
-        (page.isLast, page.cursorBytes) = (isIdle, range?.candidateBytes ?? 0)
+        let positionBytes = range?.positionBytes ?? comparison?.cursor.rest?.bytes ?? 0
+        page.cursorBytes = (range?.candidateBytes ?? 0) + (positionBytes > Self.smallPositionBytes ? positionBytes : 0)
+        page.isLast = isIdle
         if page.isLast { pin = nil }
         return .success(page)
     }
@@ -117,7 +122,7 @@ package struct ReadPage: Sendable {
     package fileprivate(set) var pieces: [Piece] = []
     package fileprivate(set) var isLast = false
     package fileprivate(set) var bytes = 0
-    /// The memory that the cursor holds for sorting.
+    /// The memory that the cursor holds for sorting, or for a position at very long keys.
     package fileprivate(set) var cursorBytes = 0
 }
 

@@ -26,6 +26,9 @@ package final class GRPCRouter: GRPCResponder {
         var token: (text: String, bytes: [UInt8]) = ("", [])
         var user: (name: [UInt8], version: UInt64)?
 
+        /// The memory budget does not count what an idle connection keeps. A JWT with an RSA key of 8,192 bits fits.
+        static let maxKeptTokenBytes = 2048
+
         init(_ address: [UInt8]) { self.address = address }
     }
 
@@ -46,7 +49,7 @@ package final class GRPCRouter: GRPCResponder {
         guard let context = services?.context, context.publishHasUsers() else { return nil }
         let (client, version) = (client(of: call), context.replica.authVersion)
         if client.user?.version != version, !client.token.bytes.isEmpty {
-            client.user = context.gate.knownUser(of: client.token.bytes).map { ($0, version) }
+            client.user = context.gate.knownUser(of: client.token.bytes, from: client.address).map { ($0, version) }
         }
         return client.user?.name
     }
@@ -91,21 +94,26 @@ package final class GRPCRouter: GRPCResponder {
                 call.respond(response)
                 if call.isClosed { return }
                 call.account.release(.response)
-                if let report = caller.report.take() { call.onSent = report.finish }
+                guard let report = caller.report.take() else { return }
+                // The report must not keep the request.
+                report.summarize()
+                call.onSent = report.finish
             case .failure(let error): call.reject(error)
             }
         }
     }
 
     private func client(of call: GRPCCall) -> Client {
+        let token = call.token ?? call.authorization ?? ""
         let client: Client
-        if let cached = call.responderState as? Client {
+        if token.utf8.count > Client.maxKeptTokenBytes {
+            client = Client(ClientAddress.text(call.remoteAddress))
+        } else if let cached = call.responderState as? Client {
             client = cached
         } else {
             client = Client(ClientAddress.text(call.remoteAddress))
             call.responderState = client
         }
-        let token = call.token ?? call.authorization ?? ""
         if token != client.token.text { (client.token, client.user) = ((token, Array(token.utf8)), nil) }
         return client
     }

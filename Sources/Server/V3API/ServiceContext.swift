@@ -84,7 +84,7 @@ package final class ServiceContext {
         _ operation: Operation, isSerializable: Bool, _ caller: V3Caller,
         _ completion: @escaping (MVCCResult<OperationResult>) -> Void
     ) {
-        kv.readAll(caller.makeCursor(operation), isSerializable: isSerializable) { [self] in
+        kv.readAll(caller.makeCursor(operation), isSerializable: isSerializable, admit: caller.makeCursorAdmission()) { [self] in
             withdraw($0, onCancelOf: caller)
         } completion: { [authorizer, replica] result in
             caller.trace.add(replica.takeTiming())

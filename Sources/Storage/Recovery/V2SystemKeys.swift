@@ -54,7 +54,8 @@ struct V2SystemKeys {
                 permissions: Permissions(read: names(role.permissions.kv.read), write: names(role.permissions.kv.write)))
         }
         guard ["", "false", "true"].contains(string("/2/enabled")) else { throw Self.invalid("/2/enabled") }
-        let v2 = V2AuthStore(isEnabled: string("/2/enabled") == "true", users: users, roles: roles.filter { $0.name != BuiltIn.root })
+        let v2 = V2AuthStore(
+            isEnabled: string("/2/enabled") == "true", users: users, roles: roles.filter { $0.name != BuiltIn.root })
         return AuthStores(v2: v2, v3: v3)
     }
 

@@ -1,7 +1,8 @@
 """Misuses every route of a member that has 256 MiB, while an honest client at the same address must get every answer.
 
-usage: floods.py PROGRAM DIRECTORY PORT PEER_PORT ROUTE...
+usage: floods.py PROGRAM DIRECTORY PORT PEER_PORT SCENARIO [ROUTE...]
 
+A scenario is one of the functions in SCENARIOS.
 A route is "GRPC /path", "WEBSOCKET /path", or an HTTP method and a path. Those of v3 are followed by the name of their method.
 """
 import asyncio
@@ -17,8 +18,8 @@ import sys
 import time
 import urllib.request
 
-PROGRAM, DIRECTORY, PORT, PEER_PORT = sys.argv[1:5]
-ROUTES = [tuple((route + " ").split(" ")[:3]) for route in sys.argv[5:]] + [("GET", "/v2/keys", "Wait")]
+PROGRAM, DIRECTORY, PORT, PEER_PORT, SCENARIO = sys.argv[1:6]
+ROUTES = [tuple((route + " ").split(" ")[:3]) for route in sys.argv[6:]] + [("GET", "/v2/keys", "Wait")]
 LIMIT = 256 << 20
 # Only ends a test that hangs.
 PATIENCE = 120
@@ -44,6 +45,10 @@ REQUESTS = {
 
 def varint(number):
     return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def hpack_string(text):
+    return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + varint(len(text) - 127)) + text.encode()
 
 
 def protobuf(message):
@@ -91,6 +96,7 @@ class Call:
     def __init__(self, body, ends, keeps):
         self.unsent, self.ends, self.keeps = memoryview(body), ends, keeps
         self.credit, self.size, self.data, self.end = 0, 0, bytearray(), None
+        self.has_headers = False
 
 
 class Channel(asyncio.Protocol):
@@ -118,7 +124,9 @@ class Channel(asyncio.Protocol):
         is_grpc, stream = verb == "GRPC", 2 * len(self.calls) + 1
         fields = {":method": "POST" if is_grpc else verb, ":scheme": "http", ":authority": "localhost", ":path": path}
         fields.update({"content-type": "application/grpc" if is_grpc else "application/json", "authorization": credentials})
-        self.frame(1, 4, stream, "".join(f"\0{chr(len(name))}{name}{chr(len(text))}{text}" for name, text in fields.items()).encode())
+        block = b"".join(b"\0" + hpack_string(name) + hpack_string(text) for name, text in fields.items())
+        for start in range(0, len(block), 16384):
+            self.frame(9 if start else 1, 4 * (start + 16384 >= len(block)), stream, block[start:start + 16384])
         self.calls[stream] = Call(body, ends, keeps)
         self.send(stream)
         return self.calls[stream]
@@ -137,6 +145,8 @@ class Channel(asyncio.Protocol):
             kind, flags, stream = struct.unpack_from(">BBI", self.input, 3)
             payload, call = bytes(self.input[9:end]), self.calls.get(stream)
             del self.input[:end]
+            if kind == 1:
+                call.has_headers = True
             if kind == 0:
                 call.size += len(payload)
                 call.data += payload * call.keeps
@@ -240,11 +250,14 @@ async def wave(routes, users, manner, clients, calls, honest="honest"):
         with contextlib.suppress(OSError):
             transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         transport.abort()
-    status = dict(line.split()[:2] for line in open(f"/proc/{MEMBER.pid}/status") if line.endswith("kB\n"))
-    print(f"{int(charged) >> 20} MiB charged, heap {int(status['RssAnon:']) >> 10} MiB, {time.monotonic() - began:.1f} s", flush=True)
+    print(f"{int(charged) >> 20} MiB charged, heap {heap_bytes() >> 20} MiB, {time.monotonic() - began:.1f} s", flush=True)
     for name, rest in ("etclite_client_buffered_bytes", 0), ("etclite_client_connections", 1), ("etcd_debugging_mvcc_watch_stream_total", 0):
         await asyncio.sleep(0.01)
         assert await until(lambda: metric(name) == rest), f"{name} stays at {metric(name)}"
+
+
+def heap_bytes():
+    return next(int(line.split()[1]) << 10 for line in open(f"/proc/{MEMBER.pid}/status") if line.startswith("RssAnon:"))
 
 
 def cpu_ticks():
@@ -262,7 +275,7 @@ async def costly_routes():
     return [route for route, call in calls.items() if call.size > 300_000]
 
 
-async def main():
+async def every_route():
     costly = await costly_routes()
     assert costly, "no request has a large response"
     for manner, calls in ("stall", 8), ("flood", 3), ("never read", 8):
@@ -272,6 +285,74 @@ async def main():
     # The honest client is the same caller, as it is behind a load balancer without authentication.
     for method, manner in ("Put", "stall"), ("Range", "never read"):
         await wave([("GRPC", "/etcdserverpb.KV/" + method, method)], ["role"], manner, clients=40, calls=50, honest="role")
+
+
+async def unread_responses():
+    """The requests together are larger than the member's memory."""
+    _, channel = await connect(Channel(reads=False))
+    body = framed({"1": b"/u/" + bytes(1_900_000)})
+    for _ in range(160):
+        call = channel.start("GRPC", "/etcdserverpb.KV/Range", TOKENS["role"], body)
+        await until(lambda: call.has_headers or call.end)
+        assert not call.end, call.end
+    await be_honest("honest")
+
+
+async def long_keys():
+    """A read that has stopped at one of these keys holds a copy of it."""
+    for letter in b"ab":
+        http("POST", "/v3/kv/put", {"key": b"/u/long/" + bytes([letter]) * 1_400_000}, TOKENS["role"])
+    requests = {"/etcdserverpb.KV/Range": {"1": "/u/long/", "2": "/u/long0"}, "/v3electionpb.Election/Leader": {"1": "/u/long"}}
+    for path, message in requests.items():
+        transport, channel = await connect(Channel(reads=True))
+        calls = [channel.start("GRPC", path, TOKENS["role"], framed(message)) for _ in range(250)]
+        await until(lambda: any(call.size for call in calls) or all(call.end for call in calls))
+        assert any(call.size for call in calls), f"{path}: {calls[0].end}"
+        transport.abort()
+        await be_honest("honest")
+
+
+async def long_tokens():
+    before, transports = heap_bytes(), []
+    for _ in range(500):
+        transport, channel = await connect(Channel(reads=True))
+        transports.append(transport)
+        call = channel.start("GRPC", "/grpc.health.v1.Health/Check", "x" * 60_000, framed({}))
+        assert await until(lambda: call.end)
+    each = (heap_bytes() - before) // len(transports)
+    assert each < 60_000, f"an idle connection takes {each} bytes"
+
+
+async def cancelled_watches():
+    """The tables of a stream stay charged at their largest size, and later watches use them again."""
+    _, channel = await connect(Channel(reads=True))
+    call = channel.start("GRPC", "/etcdserverpb.Watch/Watch", TOKENS["role"], b"", ends=False)
+    for _ in range(3):
+        for make, count in (lambda n: {"1": {"1": "/u/a", "7": n}}, 1000), (lambda n: {"2": {"1": n}}, 0):
+            call.unsent = memoryview(b"".join(framed(make(number)) for number in range(1, 1001)))
+            channel.send(1)
+            assert await until(lambda: metric("etcd_debugging_mvcc_watcher_total") == count)
+        assert await until(lambda: metric("etclite_client_buffered_bytes") < 500_000)
+        assert metric("etclite_client_buffered_bytes") > 300_000
+
+
+async def guessed_password():
+    """The right password is cached, and still must not overtake the wrong ones."""
+    _, channel = await connect(Channel(reads=True))
+
+    def guess(password):
+        return channel.start("GRPC", "/etcdserverpb.Auth/Authenticate", "", framed({"1": "root", "2": password}))
+
+    first = guess("pw")
+    assert await until(lambda: first.size)
+    wrong, right = [guess(f"wrong{number}") for number in range(300)], guess("pw")
+    assert await until(lambda: right.size)
+    assert all(call.end for call in wrong), f"only {sum(bool(call.end) for call in wrong)} guesses were checked"
+
+
+SCENARIOS = {scenario.__name__: scenario for scenario in [
+    every_route, unread_responses, long_keys, long_tokens, cancelled_watches, guessed_password,
+]}
 
 
 def fill():
@@ -344,4 +425,4 @@ with contextlib.ExitStack() as stack:
     MEMBER = start_member(stack)
     fill()
     TOKENS = {user: log_in(user) for user in ("norole", "role")}
-    asyncio.run(main())
+    asyncio.run(SCENARIOS[SCENARIO]())

@@ -25,10 +25,17 @@ struct RouteFloodTests {
         return routes.sorted()
     }
 
-    @Test func honestClientGetsEveryAnswerAndMemberStaysWithin256MiB() throws {
+    @Test func honestClientGetsEveryAnswerAndMemberStaysWithin256MiB() throws { try run(["every_route"] + routes) }
+
+    @Test(arguments: ["unread_responses", "long_keys", "long_tokens", "cancelled_watches"])
+    func clientHoldsNoMemoryOutsideTheBudget(scenario: String) throws { try run([scenario]) }
+
+    @Test func rightPasswordWaitsBehindTheGuessesOfItsHost() throws { try run(["guessed_password"]) }
+
+    private func run(_ scenario: [String]) throws {
         try Program.skipUnlessMemoryIsMeasurable()
         let testDir = try TestDirectory()
-        let arguments = try [Program.server, testDir("."), "\(Ports.free())", "\(Ports.free())"] + routes
+        let arguments = try [Program.server, testDir("."), "\(Ports.free())", "\(Ports.free())"] + scenario
         let run = try Run("python3", [Repository.endToEndTests + "/Clients/floods.py"] + arguments, seconds: 900)
         #expect(run.succeeded, "\(run.text.suffix(3000))")
     }

@@ -29,10 +29,10 @@ package final class AccessGate {
 
     /// The user of a token or of Basic credentials, if that is known without a wait. It decides whose memory a call uses, and
     /// grants no access.
-    package func knownUser(of token: [UInt8]) -> AuthName? {
+    package func knownUser(of token: [UInt8], from address: [UInt8]) -> AuthName? {
         if let basic = BasicCredentials(token) {
-            return [authenticator.passwords, authorizer.passwords].contains { $0.isKnown(basic.password, of: basic.user) }
-                ? basic.user : nil
+            let caches = [authenticator.passwords, authorizer.passwords]
+            return caches.contains { $0.isKnown(basic.password, of: basic.user, from: address) } ? basic.user : nil
         }
         let caller = V3Caller(address: [], token: token)
         if !authorizer.needsVerification(caller) { try? authorizer.identify(caller) }

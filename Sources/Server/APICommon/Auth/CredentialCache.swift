@@ -4,7 +4,8 @@ import Crypto
 /// Verifies passwords and caches the results.
 ///
 /// A result is cached under an HMAC of the credentials until the user's password changes. Failures are cached too, for clients
-/// that keep retrying the same password. Confined to the event loop.
+/// that keep retrying the same password. A host that is guessing gets no prompt success; see `RecentGuesses`.
+/// Confined to the event loop.
 package final class CredentialCache {
     package enum Verdict {
         case valid
@@ -25,6 +26,7 @@ package final class CredentialCache {
     /// A per-process HMAC key, so that the cache keys are useless outside this process.
     private let secret = SymmetricKey(size: .bits256)
     private var results: [Data32: CachedResult] = [:]
+    private var guesses = RecentGuesses<Data32>()
     private let waiting: SharedChecks<Data32, Verdict>
     /// Checked for unknown users, so that they take as long as a wrong password.
     private let dummyHash: AuthName
@@ -42,7 +44,14 @@ package final class CredentialCache {
     /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
     package func check(_ password: [UInt8], of user: AuthName, for caller: V3Caller, then: @escaping (Verdict) -> Void) {
         let cacheKey = cacheKey(password, of: user)
-        if let verdict = cachedVerdict(cacheKey, of: user) { return then(verdict) }
+        if let verdict = promptVerdict(cacheKey, of: user, from: caller.address) { return then(verdict) }
+        if let known = results[cacheKey] {
+            // Not a shared check: the login of the real user would then reveal which of the waiting guesses is right.
+            caller.waitForTurn(at: hasher.shared.passwords, on: hasher.loop) { [self] _ in
+                then(known.isValid && known.hash == hashOfUser(user) ? .valid : .invalid)
+            }
+            return
+        }
         waiting.add(cacheKey, of: caller) { [self] permit in
             let storedHash = hashOfUser(user)
             let hash = storedHash ?? dummyHash
@@ -58,8 +67,19 @@ package final class CredentialCache {
     }
 
     /// Whether an earlier check has found the password valid.
-    func isKnown(_ password: [UInt8], of user: AuthName) -> Bool {
-        cachedVerdict(cacheKey(password, of: user), of: user) == .valid
+    func isKnown(_ password: [UInt8], of user: AuthName, from address: [UInt8]) -> Bool {
+        promptVerdict(cacheKey(password, of: user), of: user, from: address) == .valid
+    }
+
+    /// The verdict that the client may learn without waiting for its turn.
+    private func promptVerdict(_ cacheKey: Data32, of user: AuthName, from address: [UInt8]) -> Verdict? {
+        switch cachedVerdict(cacheKey, of: user) {
+        case .invalid: return .invalid
+        case .valid: return guesses.hasOther(than: cacheKey, of: user, from: address, at: hasher.loop.now) ? nil : .valid
+        case nil:
+            if hashOfUser(user) != nil { guesses.add(cacheKey, of: user, from: address, at: hasher.loop.now) }
+            return nil
+        }
     }
 
     /// The length prefix distinguishes user `a` with password `bc` from user `ab` with password `c`.

@@ -110,6 +110,8 @@ package final class V3Caller {
             report?.response = response
         case .failure(let error): report = end(error)
         }
+        // The call lasts until the client has read the response, and the memory budget no longer counts its request.
+        trace.operation = nil
         completion(result)
         report.take()?.finish()
     }
@@ -168,6 +170,18 @@ package final class V3Caller {
 
     /// Undoes `keep`. The end of the call does so too.
     package func drop(_ bytes: Int) { if let account { account.charge(.watches, max(0, account[.watches] - bytes)) } }
+
+    /// Returns the `admit` of one `KVBackend.readAll`. Only very long keys make its cursor large enough to count.
+    package func makeCursorAdmission() -> (Int) -> Bool {
+        var keptBytes = 0
+        return { [self] bytes in
+            drop(Swift.exchange(&keptBytes, with: 0))
+            guard bytes > MemoryAccount.smallResponseBytes else { return true }
+            guard keep(bytes) else { return false }
+            keptBytes = bytes
+            return true
+        }
+    }
 
     /// For a call that may last for any time: its request becomes state, so that nobody waits for it.
     package func keepRequest() -> Bool {

@@ -54,7 +54,7 @@ final class PrometheusHandler {
         keyCount = count.futureResult
         var all = RangeRequest(KeyRange([], .open))
         all.isCountOnly = true
-        services.context.kv.readAll(ReadCursor(.range(all)), isSerializable: true) { [self] result in
+        services.context.kv.readAll(ReadCursor(.range(all)), isSerializable: true, admit: nil) { [self] result in
             let keys: UInt64? = if case .done(.range(let counted), _) = result { UInt64(counted.count) } else { nil }
             keyCount = nil
             timer.cancel()

@@ -99,7 +99,8 @@ package final class ClientRouter: HTTPResponder {
 
     package func knownUser(of request: HTTPRequest) -> [UInt8]? {
         guard let context, context.publishHasUsers() else { return nil }
-        return (request.bytes(of: .token) ?? request.bytes(of: .authorization)).flatMap(context.gate.knownUser)
+        let token = request.bytes(of: .token) ?? request.bytes(of: .authorization)
+        return token.flatMap { context.gate.knownUser(of: $0, from: request.remoteAddress) }
     }
 
     /// Checks a request in etcd's order: path syntax, host, CORS, OPTIONS, redirect, path, method.

@@ -56,13 +56,18 @@ extension KVBackend {
     /// Runs all steps of a read whose result is small.
     ///
     /// - Parameter onStep: Receives the token of each step that is pending.
+    /// - Parameter admit: Gets `ReadPage.cursorBytes` after each step. If it returns false, the read fails.
     package func readAll(
-        _ cursor: ReadCursor, isSerializable: Bool, onStep: @escaping (RequestToken) -> Void = { _ in },
+        _ cursor: ReadCursor, isSerializable: Bool, admit: ((Int) -> Bool)?,
+        onStep: @escaping (RequestToken) -> Void = { _ in },
         completion: @escaping (MVCCResult<OperationResult>) -> Void
     ) {
         var assembler = ResultAssembler()
         func step(isSerializable: Bool) {
             let token = read(cursor, isSerializable: isSerializable) { result in
+                if case .done(let page, _) = result, admit?(page.cursorBytes) == false {
+                    return completion(.unavailable(.overloaded))
+                }
                 if let whole = result.compactMap({ assembler.add($0) }) { completion(whole) } else { step(isSerializable: true) }
             }
             if token != .completed { onStep(token) }

@@ -51,7 +51,9 @@ package final class JSONGateway {
     private func follow(_ exchange: HTTPExchange, as caller: V3Caller) {
         caller.follow(exchange)
         caller.responseCopies = Self.responseCopies
-        if !caller.token.isEmpty { exchange.account.identify(as: services.context.gate.knownUser(of: caller.token)) }
+        if !caller.token.isEmpty {
+            exchange.account.identify(as: services.context.gate.knownUser(of: caller.token, from: caller.address))
+        }
     }
 
     private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {

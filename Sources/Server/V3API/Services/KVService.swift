@@ -72,7 +72,8 @@ final class KVService {
             kv.withdraw(token)
             finish(nil)
         }
-        context.kv.readAll(ReadCursor(.range(count), client: caller.turn), isSerializable: true) {
+        let cursor = ReadCursor(.range(count), client: caller.turn)
+        context.kv.readAll(cursor, isSerializable: true, admit: caller.makeCursorAdmission()) {
             token = $0
         } completion: { result in
             timer.cancel()

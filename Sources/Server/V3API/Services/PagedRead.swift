@@ -104,7 +104,7 @@ final class PagedRead {
         if hasSent { throw .timedOut }
         try consumer.reset()
         caller.account?.release(.response)
-        // A sort cannot go on without its memory, so it asks for twice as much each time.
+        // A sort or a large position cannot go on without its memory, so it asks for twice as much each time.
         isMeasuring = !page.isLast && !consumer.isStream && page.cursorBytes == 0
         if isMeasuring { return readNextPage() }
         _ = cursor.restart()

@@ -31,6 +31,9 @@ final class WatchCall: RequestStream, GuardedCall {
     /// is cancelled.
     private var watches: [Int64: Watch] = [:]
     private var numbers: [Int64: Int64] = [:]
+    /// The highest number of watches so far. A stream's tables never shrink, so each slot stays charged until it ends.
+    private var slotCount = 0
+    private static let slotBytes = 384
     /// The encoded events of an incomplete revision, in parts that each fit into a fragment, and their number.
     private var held: [Int64: (parts: [OutputPiece], events: Int)] = [:]
     /// The watches that are still to be checked after a change of permissions; nil until they are listed.
@@ -150,7 +153,9 @@ final class WatchCall: RequestStream, GuardedCall {
         } else if numbers[id] != nil {
             return reject("mvcc: duplicate watch ID provided on the WatchStream")
         }
-        guard caller.keep(watch.range.watchBytes) else { return reject(V3Error.tooManyRequests.message) }
+        let bytes = watch.range.watchBytes - (watches.count < slotCount ? Self.slotBytes : 0)
+        guard caller.keep(bytes) else { return reject(V3Error.tooManyRequests.message) }
+        slotCount = max(slotCount, watches.count + 1)
         lastNumber += 1
         watch.id = lastNumber
         numbers[id] = lastNumber
@@ -344,7 +349,7 @@ extension WatchCall: MVCCWatchSink {
 
     func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
         guard let removed = watches.removeValue(forKey: watch) else { return }
-        caller.drop(removed.range.watchBytes)
+        caller.drop(removed.range.watchBytes - Self.slotBytes)
         admission.release(after: watch)
         if removed.isRevoked { revokedCount -= 1 }
         // The ID may already belong to a new watch.
@@ -384,7 +389,7 @@ extension WatchCall: MVCCWatchSink {
 
 extension KeyRange {
     /// The approximate memory of a watch, here and in the replica's index of watches.
-    var watchBytes: Int { 768 + start.count + rangeEnd.count }
+    var watchBytes: Int { 768 + bytes }
 }
 
 extension ProtobufReader.Payload {

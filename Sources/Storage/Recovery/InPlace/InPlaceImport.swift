@@ -186,7 +186,8 @@ package final class InPlaceImport {
     /// - Returns: Warnings for the operator.
     package func finish(from source: ImportVote.Source, clusterVersion: String?) throws(StorageError) -> [String] {
         let identity = Identity(
-            member: MemberID(vote.member), cluster: ClusterID(vote.cluster), origin: "imported from etcd at index \(source.index)")
+            member: MemberID(vote.member), cluster: ClusterID(vote.cluster), origin: "imported from etcd at index \(source.index)"
+        )
         try directory.prepareNewLog()
         if source.member == vote.member {
             try restore(as: identity, source, clusterVersion)
