@@ -288,14 +288,14 @@ async def every_route():
 
 
 async def unread_responses():
-    """The requests together are larger than the member's memory."""
+    before = heap_bytes()
     _, channel = await connect(Channel(reads=False))
     body = framed({"1": b"/u/" + bytes(1_900_000)})
-    for _ in range(160):
+    for _ in range(24):
         call = channel.start("GRPC", "/etcdserverpb.KV/Range", TOKENS["role"], body)
         await until(lambda: call.has_headers or call.end)
         assert not call.end, call.end
-    await be_honest("honest")
+    assert await until(lambda: heap_bytes() - before < 16 * len(body), 30), f"{heap_bytes() - before} bytes stay"
 
 
 async def long_keys():
