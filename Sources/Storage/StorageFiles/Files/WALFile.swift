@@ -96,7 +96,7 @@ package enum WALFile {
         var first = frames - 1
         while first > 0, !endsTransaction(first - 1) { first -= 1 }
         var position = headerBytes + first * frameBytes
-        var end = headerBytes + frames * frameBytes
+        let end = headerBytes + frames * frameBytes
         while position < end {
             let bytes = read(descriptor, position, min(end - position, 1 << 20))
             guard !bytes.isEmpty else { throw .failed("\(path) was truncated while it was being read") }
