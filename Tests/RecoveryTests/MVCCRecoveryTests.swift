@@ -177,7 +177,7 @@ struct MVCCCorruptionDetectionTests {
         var slices = 0
         repeat {
             try PreparedCopy(
-                .base, of: directory.stateDatabase, identity: Identity(member: .none, cluster: .none, origin: "test"),
+                .base, of: directory.stateDatabase, identity: Identity(member: .none, cluster: ClusterID(0), origin: "test"),
                 at: scratch("backup\(slices)")
             ).save()
             slices += 1

@@ -297,7 +297,7 @@ final class ServerLifecycle: @unchecked Sendable {
     private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: ImportElection?) throws {
         var settings = ReplicaConfiguration(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-            clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: .none)
+            clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: ClusterID(0))
         if let imported { settings.joinPeers = try imported.run() }
         let importVote = imported?.files.vote
         let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in

@@ -36,7 +36,7 @@ package enum BackupFile {
             try directory.requireOwnLog()
             return try LogContents(try Connection(directory.log, as: .immutable)).identity
         }()
-        return try write(to: path, identity: identity ?? Identity(member: .none, cluster: .none, origin: "unknown")) {
+        return try write(to: path, identity: identity ?? Identity(member: .none, cluster: ClusterID(0), origin: "unknown")) {
             (partial: String) throws(StorageError) in
             progress?("copying the state database", 0, nil)
             defer { progress?("verifying the backup", 0, nil) }
