@@ -133,10 +133,14 @@ let targets: [Target] = [
     module("Net/HTTPTransport", ["Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["Fairness", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
+    module("Net/EtcdClient", ["EtcdProto", "GRPCTransport", "HTTPTransport", protobuf]),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module(
         "Net/Discovery",
-        ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec", protobuf]),
+        [
+            "EtcdClient", "GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec",
+            protobuf,
+        ]),
     module("Net/Proxy", ["Codec", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module(
         "Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque] + nio + nioTLS),
@@ -195,7 +199,8 @@ let targets: [Target] = [
     module(
         "CLI/Ctl",
         [
-            "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
+            "EtcdClient", "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats",
+            "EtcdProto", "V2Store",
             "Manual", "History", "OperatorText", "Presentation", protobuf, subprocess,
         ]
             + nio),
@@ -208,7 +213,8 @@ let targets: [Target] = [
     module(
         "CLI/Recorder",
         [
-            "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC",
+            "EtcdClient", "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History",
+            "HistoryStore", "MVCC",
             "Members", "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer",
             "StorageFiles", "TLS", deque, protobuf,
         ] + nio),

@@ -1,4 +1,5 @@
 import APICommon
+import EtcdClient
 import EtcdProto
 import FoundationEssentials
 import GRPCTransport
@@ -40,7 +41,6 @@ final class EtcdSource: Sendable {
     static let maxBatchesBytes = 24 << 20
     /// As a key, the first one; as the end of a range, no bound.
     private static let zero = Data([0])
-    private static let watchMethod = "Watch/Watch"
     private static let maxMessageBytes = 32 << 20
     /// Decoded events take several times as much memory.
     private static let maxWholeBytes = Failpoint.limit("ETCLITE_RECORDER_WHOLE_BYTES", otherwise: 8 << 20)
@@ -54,15 +54,21 @@ final class EtcdSource: Sendable {
     let url: HTTPURL
     let excluded: ExcludedPrefixes
     private let user: (name: String, password: String)?
-    private let grpc: GRPCClient
-    private let token = Mutex<String?>(nil)
+    private let loop: any EventLoop
+    /// Each call takes a copy, so that a login does not disturb the calls in progress.
+    private let client: Mutex<V3Client>
     private let cluster = Mutex<UInt64?>(nil)
 
     /// Reads the certificates, which may have been renewed, and logs in.
     init(_ url: HTTPURL, _ settings: RecorderSettings, loop: any EventLoop) throws {
         let tls = settings.tls == TLSSettings() ? TLSPolicy.system : try TLSPolicy(settings.tls)
         (self.url, user, excluded) = (url, settings.user, settings.excluded)
-        grpc = GRPCClient(http: HTTPClient(eventLoop: loop).with(tls), maxMessageBytes: Self.maxMessageBytes)
+        self.loop = loop
+        var client = V3Client(
+            http: HTTPClient(eventLoop: loop, tls: tls), maxMessageBytes: Self.maxMessageBytes, dialTimeout: .seconds(5),
+            metadata: ["user-agent": "etcliteutl", "hasleader": "true"])
+        client.checkResponse = { try Self.requireFields(in: $0, atMost: 2 * Int(Self.maxPageKeys)) }
+        self.client = Mutex(client)
         try wait { try await self.logIn() }
     }
 
@@ -128,14 +134,13 @@ final class EtcdSource: Sendable {
 
     /// Asks for all of them at once.
     func grantedSeconds(ofLeases ids: [Int64]) throws -> [Int64] {
-        let calls = ids.map { id in grpc.http.eventLoop.makeFutureWithTask { try await self.readGrantedSeconds(id) } }
+        let calls = ids.map { id in loop.makeFutureWithTask { try await self.readGrantedSeconds(id) } }
         return try calls.map { try $0.wait() }
     }
 
     private func readGrantedSeconds(_ id: Int64) async throws -> Int64 {
         let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }
-        let response: Etcdserverpb_LeaseTimeToLiveResponse =
-            try await callRenewingToken("Lease/LeaseTimeToLive", request, seconds: 10)
+        let response = try await callRenewingToken(.leaseTimeToLive, request, seconds: 10)
         // The upper bound is etcd's.
         return (1...9_000_000_000).contains(response.grantedTtl) ? response.grantedTtl : Self.endedLeaseSeconds
     }
@@ -145,8 +150,7 @@ final class EtcdSource: Sendable {
     /// - Parameter inFragments: A last resort: etcd's time for a fragment is quadratic in its events, 28 s for 100,000 deletions.
     func watch(from revision: Int64, inFragments: Bool, _ consume: ([UInt8]) async throws -> Void) async throws {
         do {
-            try await send(Self.watchMethod, [Self.watchRequest(from: revision, inFragments: inFragments)], seconds: nil) {
-                message in
+            try await openWatches([Self.watchRequest(from: revision, inFragments: inFragments)], timeout: nil) { message in
                 guard inFragments || message.count <= Self.maxWholeBytes else { throw RecorderError.needsFragments }
                 try await consume(message)
                 return true
@@ -161,7 +165,7 @@ final class EtcdSource: Sendable {
         try wait {
             var starts = (0..<count).map { revision + Int64($0) * Self.batchRevisions }
             var batches: [Int64: [UInt8]] = [:]
-            try? await self.send(Self.watchMethod, starts.map { Self.watchRequest(from: $0) }, seconds: 30) { message in
+            try? await self.openWatches(starts.map { Self.watchRequest(from: $0) }, timeout: .seconds(30)) { message in
                 guard message.count <= Self.maxWholeBytes else { return false }
                 let response = try Etcdserverpb_WatchResponse(serializedBytes: message)
                 if let start = response.events.first?.kv.modRevision, starts.contains(start) { batches[start] = message }
@@ -192,7 +196,7 @@ final class EtcdSource: Sendable {
     // MARK: Calls
 
     private func wait<Value: Sendable>(_ body: @escaping @Sendable () async throws -> Value) throws -> Value {
-        try grpc.http.eventLoop.makeFutureWithTask(body).wait()
+        try loop.makeFutureWithTask(body).wait()
     }
 
     /// Nil if the revision is compacted. Without a limit, it only counts.
@@ -207,55 +211,36 @@ final class EtcdSource: Sendable {
     }
 
     private func range(_ request: Etcdserverpb_RangeRequest, seconds: Int) async throws -> Etcdserverpb_RangeResponse {
-        let response: Etcdserverpb_RangeResponse = try await callRenewingToken("KV/Range", request, seconds: seconds)
+        let response = try await callRenewingToken(.range, request, seconds: seconds)
         try requireSameCluster(response.header)
         return response
     }
 
     private func logIn() async throws {
         guard let user else { return }
-        let request = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (user.name, user.password) }
-        do {
-            let response: Etcdserverpb_AuthenticateResponse = try await call("Auth/Authenticate", request, seconds: 10)
-            token.withLock { $0 = response.token }
-        } catch GRPCClient.Failure.status(_, "etcdserver: authentication is not enabled") { token.withLock { $0 = nil } }
+        let token = try await client.withLock { $0 }.logIn(as: user, at: url, timeout: .seconds(10))
+        client.withLock { $0.token = token }
     }
 
-    private func callRenewingToken<Response: Message>(_ method: String, _ request: some Message, seconds: Int) async throws
+    private func callRenewingToken<Request, Response>(_ method: RPC<Request, Response>, _ request: Request, seconds: Int)
+        async throws
         -> Response
     {
         let causes = ["invalid auth token", "user name is empty", "revision of auth store is old", "revision in header is old"]
         do {
-            return try await call(method, request, seconds: seconds)
+            return try await client.withLock { $0 }.call(method, request, at: url, timeout: .seconds(seconds))
         } catch GRPCClient.Failure.status(_, let message) where user != nil && causes.contains(where: { message.hasSuffix($0) }) {
             try await logIn()
-            return try await call(method, request, seconds: seconds)
+            return try await client.withLock { $0 }.call(method, request, at: url, timeout: .seconds(seconds))
         }
-    }
-
-    private func call<Response: Message>(_ method: String, _ request: some Message, seconds: Int) async throws -> Response {
-        var response: Response?
-        try await send(method, [request], seconds: seconds) {
-            response = try Response(serializedBytes: $0)
-            return true
-        }
-        guard let response else { throw GRPCClient.Failure.invalidResponse }
-        return response
     }
 
     /// Passes on the responses until `consume` returns false.
-    private func send(_ method: String, _ requests: [some Message], seconds: Int?, _ consume: ([UInt8]) async throws -> Bool)
-        async throws
-    {
-        let isStream = method == Self.watchMethod
-        var metadata: HTTPClientHeaders = ["user-agent": "etcliteutl", "hasleader": "true"]
-        // etcd rejects a login with an expired token. Clearing it instead would fail the concurrent calls.
-        if method != "Auth/Authenticate", let token = token.withLock({ $0 }) { metadata.append("token", token) }
-        try await grpc.call(
-            url.with(target: "/etcdserverpb." + method), metadata: metadata, messages: requests.map { try $0.serializedBytes() },
-            halfCloses: !isStream, deadlines: HTTPClientDeadlines(connect: .seconds(5), total: seconds.map { .seconds($0) })
-        ) {
-            try Self.requireFields(in: $0, atMost: isStream ? Self.maxEvents : 2 * Int(Self.maxPageKeys))
+    private func openWatches(
+        _ requests: [Etcdserverpb_WatchRequest], timeout: Duration?, _ consume: ([UInt8]) async throws -> Bool
+    ) async throws {
+        try await client.withLock { $0 }.stream(.watch, requests, at: url, timeout: timeout) {
+            try Self.requireFields(in: $0, atMost: Self.maxEvents)
             return try await consume($0)
         }
     }

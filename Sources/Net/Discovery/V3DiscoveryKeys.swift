@@ -1,7 +1,8 @@
+import EtcdClient
 import EtcdProto
 import GRPCTransport
+import GoCompat
 import HTTPTransport
-import SwiftProtobuf
 
 /// A gRPC client for the keys of a v3 discovery token, in etcd's layout:
 ///
@@ -11,18 +12,18 @@ import SwiftProtobuf
 /// It polls instead of watching, so every request has a deadline.
 actor V3DiscoveryKeys: DiscoveryRegistry {
     private let settings: V3DiscoverySettings
-    private let client: GRPCClient
+    private var client: V3Client
     /// The one that answered last comes first.
     private var endpoints: [HTTPURL]
     private let prefix: String
     private var mustAuthenticate: Bool
-    private var token: String?
 
     private static let pollInterval = Duration.milliseconds(500)
 
     init(_ settings: V3DiscoverySettings, http: HTTPClient) throws(HTTPClientError) {
         self.settings = settings
-        client = GRPCClient(http: http.with(serverName: settings.serverName), maxMessageBytes: 4 << 20)
+        client = V3Client(
+            http: http.with(serverName: settings.serverName), maxMessageBytes: 4 << 20, dialTimeout: settings.dialTimeout)
         endpoints = try settings.urls()
         prefix = "/_etcd/registry" + settings.token.split(separator: "/").map { "/" + $0 }.joined()
         mustAuthenticate = !settings.user.isEmpty
@@ -45,71 +46,43 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
     func register(_ id: String, _ value: String) async throws -> Bool {
         var request = Etcdserverpb_PutRequest()
         (request.key, request.value) = (.init("\(prefix)/members/\(id)".utf8), .init(value.utf8))
-        let _: Etcdserverpb_PutResponse = try await call("KV/Put", request)
+        _ = try await call(.put, request)
         return true
     }
 
     func waitForChange(after index: UInt64) async throws { try await Task.sleep(for: Self.pollInterval) }
 
     private static func trimmed(_ bytes: some Collection<UInt8>) -> String {
-        var text = String(decoding: bytes, as: UTF8.self).drop(while: \.isWhitespace)
-        while text.last?.isWhitespace == true { text.removeLast() }
-        return String(text)
+        Blanks.trimmed(String(decoding: bytes, as: UTF8.self))
     }
 
     private func range(_ key: String, end: String = "") async throws -> [Mvccpb_KeyValue] {
         var request = Etcdserverpb_RangeRequest()
         (request.key, request.rangeEnd) = (.init(key.utf8), .init(end.utf8))
-        let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request)
-        return response.kvs
+        return try await call(.range, request).kvs
     }
 
     /// Tries each endpoint once.
-    private func call<Response: Message>(_ method: String, _ request: some Message) async throws -> Response {
+    private func call<Request, Response>(_ method: RPC<Request, Response>, _ request: Request) async throws -> Response {
+        let timeout = settings.dialTimeout + settings.requestTimeout
         var reasons: [String] = []
         for url in endpoints {
             do {
-                if mustAuthenticate { try await authenticate(at: url) }
-                return try await send(method, request, to: url)
-            } catch let error as DiscoveryError {
-                throw error
+                if mustAuthenticate {
+                    client.token = try await client.logIn(as: (settings.user, settings.password), at: url, timeout: timeout)
+                    mustAuthenticate = false
+                }
+                return try await client.call(method, request, at: url, timeout: timeout)
+            } catch GRPCClient.Failure.status(_, let message) where mustAuthenticate && message.contains("authentication failed")
+            {
+                throw DiscoveryError.rejected("\(message); check --discovery-user and --discovery-password")
             } catch {
                 reasons.append("\(url.text): \(error)")
                 // The token may have expired, or belong to another endpoint.
-                (token, mustAuthenticate) = (nil, !settings.user.isEmpty)
+                mustAuthenticate = !settings.user.isEmpty
                 endpoints.append(endpoints.removeFirst())
             }
         }
         throw DiscoveryOutage(reason: reasons.joined(separator: "; "))
-    }
-
-    private func authenticate(at url: HTTPURL) async throws {
-        var request = Etcdserverpb_AuthenticateRequest()
-        (request.name, request.password) = (settings.user, settings.password)
-        do {
-            let response: Etcdserverpb_AuthenticateResponse = try await send("Auth/Authenticate", request, to: url)
-            token = response.token
-        } catch GRPCClient.Failure.status(_, let message) where message.contains("authentication failed") {
-            throw DiscoveryError.rejected("\(message); check --discovery-user and --discovery-password")
-        } catch GRPCClient.Failure.status(_, let message) where message.contains("authentication is not enabled") {
-            token = nil
-        }
-        mustAuthenticate = false
-    }
-
-    private func send<Response: Message>(_ method: String, _ request: some Message, to url: HTTPURL) async throws -> Response {
-        // The total includes the time to connect.
-        let deadlines = HTTPClientDeadlines(connect: settings.dialTimeout, total: settings.dialTimeout + settings.requestTimeout)
-        var response: Response?
-        try await client.call(
-            url.with(target: "/etcdserverpb." + method), metadata: token.map { ["token": $0] } ?? [:],
-            messages: [request.serializedBytes()], deadlines: deadlines
-        ) { bytes in
-            guard response == nil else { throw GRPCClient.Failure.invalidResponse }
-            response = try Response(serializedBytes: bytes)
-            return true
-        }
-        guard let response else { throw GRPCClient.Failure.invalidResponse }
-        return response
     }
 }

@@ -1,7 +1,11 @@
+import EtcdClient
 import EtcdProto
 import GRPCTransport
 import HTTPTransport
 import SwiftProtobuf
+
+/// The namespace of the v3 commands.
+package enum V3 {}
 
 extension V3 {
     /// A server address.
@@ -11,25 +15,23 @@ extension V3 {
         package let url: HTTPURL
     }
 
-    /// The v3 API client. Each call goes over gRPC to the first endpoint that responds. Copies share their connections.
+    /// A `V3Client` with failover: each call goes to the first endpoint that responds.
     package struct Client: Sendable {
         /// Large, because a range response can contain every key.
         static let maxMessageBytes = 1 << 30
         private static let retryDelay = Duration.milliseconds(100)
 
         package private(set) var endpoints: [Endpoint]
-        let grpc: GRPCClient
-        /// The timeout for one connection attempt.
-        package let dialTimeout: Duration
+        var base: V3Client
         /// The timeout for a whole call.
         package let callTimeout: Duration
         /// Reports why an endpoint is skipped.
         let logFailover: @Sendable (String) -> Void
-        /// The authentication token; nil if no user is configured.
-        package var token: String?
 
         /// For the routes beside the v3 API, with the same TLS policy.
-        package var http: HTTPClient { grpc.http }
+        package var http: HTTPClient { base.grpc.http }
+        package var dialTimeout: Duration { base.dialTimeout }
+        package var token: String? { base.token }
 
         /// Returns a client that uses only this endpoint.
         func at(_ endpoint: Endpoint) -> Client {
@@ -44,18 +46,27 @@ extension V3 {
         /// - Parameter timeout: The timeout for all attempts together; defaults to `callTimeout`.
         /// - Throws: `CallError` or `CancellationError`.
         package func call<Request, Response>(
-            _ method: Method<Request, Response>, _ request: Request = Request(), timeout: Duration? = nil
+            _ method: RPC<Request, Response>, _ request: Request = Request(), timeout: Duration? = nil
         ) async throws -> Response {
             let deadline = ContinuousClock.now + (timeout ?? callTimeout)
             return try await attempt(method, until: deadline) { endpoint in
-                var message: Response?
-                try await send(method, [request], to: endpoint, timeout: ContinuousClock.now.duration(to: deadline)) {
-                    message = $0
-                    return true
-                }
-                guard let message else { throw Self.invalidResponse(endpoint) }
-                return message
+                try await base.call(method, request, at: endpoint.url, timeout: deadline - .now)
             }
+        }
+
+        /// Returns a client with a token for this user, if there is one and authentication is on.
+        func authenticated(as user: Credentials?) async throws -> Client {
+            guard let user else { return self }
+            let deadline = ContinuousClock.now + callTimeout
+            var client = self
+            do {
+                client.base.token = try await attempt(.authenticate, until: deadline) { endpoint in
+                    try await base.logIn(as: user, at: endpoint.url, timeout: deadline - .now)
+                }
+            } catch let failure as CallError {
+                throw CommandError(v3: failure.description, status: CommandError.badConnection)
+            }
+            return client
         }
 
         /// Passes each message of a stream to `consume`, until it returns false or the server ends the stream.
@@ -64,24 +75,26 @@ extension V3 {
         ///   - requests: All messages that the client sends on the stream.
         ///   - timeout: The timeout for the whole stream; nil for none.
         func stream<Request, Response>(
-            _ method: Method<Request, Response>, _ requests: [Request], timeout: Duration? = nil,
+            _ method: RPC<Request, Response>, _ requests: [Request], timeout: Duration? = nil,
             _ consume: (Response) async throws -> Bool
         ) async throws {
             let deadline = ContinuousClock.now + (timeout ?? callTimeout)
             try await attempt(method, until: deadline) { endpoint in
-                try await send(method, requests, to: endpoint, timeout: timeout, consume)
+                try await base.stream(method, requests, at: endpoint.url, timeout: timeout) {
+                    try await consume(method.decode($0))
+                }
             }
         }
 
         /// Tries the endpoints in rotation until one is reachable or the deadline passes.
         private func attempt<Request, Response, Value: Sendable>(
-            _ method: Method<Request, Response>, until deadline: ContinuousClock.Instant, _ body: (Endpoint) async throws -> Value
+            _ method: RPC<Request, Response>, until deadline: ContinuousClock.Instant, _ body: (Endpoint) async throws -> Value
         ) async throws -> Value {
             var reportedEndpoints: Set<String> = []
             while true {
                 for endpoint in endpoints {
                     do {
-                        return try await body(endpoint)
+                        return try await Self.translatingErrors(at: endpoint, body)
                     } catch let error as HTTPClientError {
                         if case .timedOut(.total, _) = error { throw CallError.deadlineExceeded }
                         guard error.isConnectFailure || method.isIdempotent else {
@@ -100,32 +113,19 @@ extension V3 {
             }
         }
 
-        private func send<Request, Response>(
-            _ method: Method<Request, Response>, _ requests: [Request], to endpoint: Endpoint, timeout: Duration?,
-            _ consume: (Response) async throws -> Bool
-        ) async throws {
-            var metadata: HTTPClientHeaders = ["user-agent": "etclitectl"]
-            if let token { metadata.append("token", token) }
-            if method.isWatch { metadata.append("hasleader", "true") }
+        private static func translatingErrors<Value>(at endpoint: Endpoint, _ body: (Endpoint) async throws -> Value) async throws
+            -> Value
+        {
             do {
-                try await grpc.call(
-                    endpoint.url.with(target: "/etcdserverpb." + method.path), metadata: metadata,
-                    messages: requests.map(\.protobuf), halfCloses: !method.isWatch,
-                    deadlines: HTTPClientDeadlines(connect: dialTimeout, total: timeout)
-                ) { bytes in
-                    guard let response = try? Response(serializedBytes: bytes) else { throw Self.invalidResponse(endpoint) }
-                    return try await consume(response)
-                }
+                return try await body(endpoint)
+            } catch is V3Client.InvalidResponse {
+                throw CallError.invalidResponse("\(endpoint.text) did not return a valid v3 API response")
             } catch GRPCClient.Failure.status(let code, let message) {
                 throw CallError.rejected(code: code, message: Self.percentDecoded(message))
             } catch let failure as GRPCClient.Failure {
                 throw CallError.invalidResponse(
                     "\(endpoint.text): \(failure); check the scheme and the port, and that any proxy forwards HTTP/2")
             }
-        }
-
-        private static func invalidResponse(_ endpoint: Endpoint) -> CallError {
-            .invalidResponse("\(endpoint.text) did not return a valid v3 API response")
         }
 
         private static func percentDecoded(_ text: String) -> String {

@@ -1,6 +1,5 @@
 import Discovery
-import EtcdProto
-import GRPCTransport
+import EtcdClient
 import GoCompat
 import HTTPTransport
 import NIOPosix
@@ -170,7 +169,7 @@ extension V3 {
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///
         /// - Throws: `CommandError`.
-        package func connect() async throws -> Client { try await authenticated(unauthenticatedClient(), as: credentials()) }
+        package func connect() async throws -> Client { try await unauthenticatedClient().authenticated(as: credentials()) }
 
         /// Returns a client without authenticating.
         ///
@@ -180,15 +179,17 @@ extension V3 {
             if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
             var client = client(
                 try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
-            client.token = options.token
+            client.base.token = options.token
             return client
         }
 
         func client(_ endpoints: [Endpoint], tls: TLSPolicy) -> Client {
             let console = console
+            let base = V3Client(
+                http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes, dialTimeout: options.dialTimeout,
+                metadata: ["user-agent": "etclitectl"])
             return Client(
-                endpoints: endpoints, grpc: GRPCClient(http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes),
-                dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
+                endpoints: endpoints, base: base, callTimeout: options.commandTimeout,
                 logFailover: { console.errorLine($0) })
         }
 
@@ -212,23 +213,6 @@ extension V3 {
             if let colon = user.firstIndex(of: ":") { return (String(user[..<colon]), String(user[user.index(after: colon)...])) }
             guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
             return (user, typed)
-        }
-
-        func authenticated(_ client: Client, as user: Credentials?) async throws -> Client {
-            guard let (name, password) = user else { return client }
-            var authorized = client
-            do {
-                let request = Etcdserverpb_AuthenticateRequest.with {
-                    $0.name = name
-                    $0.password = password
-                }
-                authorized.token = try await client.call(.authenticate, request).token
-            } catch CallError.rejected(_, "etcdserver: authentication is not enabled") {
-                // As in etcdctl, continue without a token.
-            } catch let failure as CallError {
-                throw CommandError(v3: failure.description, status: CommandError.badConnection)
-            }
-            return authorized
         }
 
         /// Returns the endpoints in the domain's SRV records. Insecure ones are dropped unless `--insecure-discovery` is true.

@@ -1,3 +1,4 @@
+import EtcdClient
 import EtcdProto
 import FoundationEssentials
 import GoCompat
@@ -168,7 +169,7 @@ extension V3 {
 
         /// - Returns: The responses of the endpoints that succeeded, and the last error.
         private static func callEachEndpoint<Request, Response>(
-            _ invocation: Invocation, _ method: Method<Request, Response>, _ request: Request = Request(), subject: String
+            _ invocation: Invocation, _ method: RPC<Request, Response>, _ request: Request = Request(), subject: String
         ) async throws -> ([(String, Response)], CallError?) {
             let client = try await invocation.selectedEndpoints()
             var responses: [(String, Response)] = []
@@ -205,7 +206,7 @@ extension V3.Invocation {
         let urls = members.members.flatMap { $0.clientUrls }
         var clusterClient = self.client(
             try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
-        clusterClient.token = client.token
+        clusterClient.base.token = client.token
         return clusterClient
     }
 }

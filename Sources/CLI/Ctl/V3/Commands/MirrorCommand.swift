@@ -19,9 +19,10 @@ extension V3 {
             let (tls, scheme) = try Options.tlsConfiguration(
                 certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
                 requiresTLS: !flags.bool("dest-insecure-transport"))
-            let destination = try await invocation.authenticated(
-                invocation.client([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls),
-                as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
+            let destination = try await invocation.client(
+                [Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls
+            )
+            .authenticated(as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
             let prefix = Array(flags.string("prefix").utf8)
             let mirror = MirrorSync(
                 source: try await invocation.connect(), destination: destination, prefix: prefix,

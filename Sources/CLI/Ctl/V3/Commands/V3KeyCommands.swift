@@ -15,7 +15,7 @@ extension V3 {
             let user = try invocation.credentials()
             let response: Etcdserverpb_RangeResponse
             do {
-                response = try await invocation.authenticated(client, as: user).call(.range, request)
+                response = try await client.authenticated(as: user).call(.range, request)
             } catch CallError.invalidResponse(let reason), CallError.rejected(CallError.unimplemented, let reason) {
                 // The server may have only the v2 API.
                 guard try await fallback?.printValue(from: client, as: user) != true else { return }
