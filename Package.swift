@@ -130,7 +130,9 @@ let targets: [Target] = [
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/Background", ["Fairness"] + nio),
     module("Net/TLS", ["Background", "GoCompat"] + nio + nioTLS + certificates + crypto),
-    module("Net/HTTPTransport", ["Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
+    module(
+        "Net/HTTPTransport",
+        ["Codec", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["Fairness", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     module("Net/EtcdClient", ["EtcdProto", "GRPCTransport", "HTTPTransport", protobuf]),
@@ -163,7 +165,8 @@ let targets: [Target] = [
     module(
         "Server/ClientAPI",
         [
-            "APICommon", "Auth", "Background", "Codec", "GRPCTransport", "GoCompat", "HTTPTransport", "History", "InspectProto",
+            "TLS", "APICommon", "Auth", "Background", "Codec", "GRPCTransport", "GoCompat", "HTTPTransport", "History",
+            "InspectProto",
             "MVCC", "Members", "ReplicaCore", "ReplicaRuntime", "V2API", "V2Store", "V3API",
         ] + nio),
     .systemLibrary(name: "CYAML", path: "Sources/Server/CYAML", providers: [.apt(["libyaml-dev"])]),

@@ -165,7 +165,7 @@ struct ClientRouterTests {
         _ = try server.send("GET", "/health")
         try server.onLoop { replica in
             replica.counters.logCommits.record(nanoseconds: 1_500_000)
-            for _ in 1...3 { replica.counters.applies[AppliedKind.v2Put.rawValue].record(nanoseconds: 250_000, succeeded: true) }
+            for _ in 1...3 { replica.counters.applies[ApplyKind.v2Put.rawValue].record(nanoseconds: 250_000, succeeded: true) }
             replica.counters.lateHeartbeats = 7
             var peer = PeerRecord(id: 0xb0b)
             (peer.isConnected, peer.disconnects, peer.bytesSent) = (true, 2, 1234)

@@ -1,3 +1,4 @@
+import Codec
 import NIOCore
 
 /// A metric type of the Prometheus text format, version 0.0.4.
@@ -13,7 +14,7 @@ extension ByteBuffer {
         writeString("# HELP \(name) \(help)\n# TYPE \(name) \(kind.rawValue)\n")
     }
 
-    package mutating func writeMetric(_ name: String, _ kind: MetricKind, _ value: UInt64, help: String) {
+    package mutating func writeMetric(_ name: String, _ kind: MetricKind, _ value: some LosslessStringConvertible, help: String) {
         writeMetricHeader(name, kind, help: help)
         writeString("\(name) \(value)\n")
     }
@@ -26,20 +27,16 @@ extension ByteBuffer {
         for line in lines { writeString("\(name){\(line.label)=\"\(line.is)\"} \(line.value)\n") }
     }
 
-    /// - Parameters:
-    ///   - bounds: The upper bounds in seconds, below ten million.
-    ///   - counts: The non-cumulative count of each bucket, plus one for values above the last bound.
-    package mutating func writeHistogram(
-        _ name: String, _ labels: String, _ bounds: [Double], _ counts: [UInt64], _ nanoseconds: UInt64
-    ) {
+    /// - Parameter durations: Its bounds are below ten million seconds.
+    package mutating func writeHistogram(_ name: String, _ labels: String, _ durations: DurationHistogram) {
         let comma = labels.isEmpty ? "" : ","
         let braces = labels.isEmpty ? "" : "{\(labels)}"
         var total: UInt64 = 0
-        for (bound, count) in zip(bounds.map(Self.label(ofBound:)) + ["+Inf"], counts) {
+        for (bound, count) in zip(durations.bounds.map { Self.label(ofBound: Double($0) / 1e9) } + ["+Inf"], durations.counts) {
             total &+= count
             writeString("\(name)_bucket{\(labels)\(comma)le=\"\(bound)\"} \(total)\n")
         }
-        writeString("\(name)_sum\(braces) \(Double(nanoseconds) / 1e9)\n\(name)_count\(braces) \(total)\n")
+        writeString("\(name)_sum\(braces) \(Double(durations.sumNanoseconds) / 1e9)\n\(name)_count\(braces) \(total)\n")
     }
 
     /// Queries select a bucket by this text, so it must be Go's: `1` rather than `1.0`.

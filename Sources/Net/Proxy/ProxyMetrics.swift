@@ -18,37 +18,25 @@ final class ProxyMetrics {
         var durations = DurationHistogram.v2Request
     }
 
-    private var methods: [String: Method] = [:]
-
     /// Unknown methods share one label, because a client could otherwise create unbounded time series.
-    static func name(_ verb: HTTPVerb) -> String {
-        switch verb {
-        case .get: "GET"
-        case .head: "HEAD"
-        case .put: "PUT"
-        case .post: "POST"
-        case .delete: "DELETE"
-        case .options: "OPTIONS"
-        case .other: "OTHER"
-        }
-    }
+    private var methods: [HTTPVerb: Method] = [:]
 
-    func recordRequest(_ verb: HTTPVerb) { methods[Self.name(verb), default: Method()].requests &+= 1 }
+    func recordRequest(_ verb: HTTPVerb) { methods[verb, default: Method()].requests &+= 1 }
 
     func recordDrop(_ verb: HTTPVerb, _ reason: DropReason) {
-        methods[Self.name(verb), default: Method()].dropped[reason, default: 0] &+= 1
+        methods[verb, default: Method()].dropped[reason, default: 0] &+= 1
     }
 
     /// Records the arrival of a response head.
     func recordResponse(_ verb: HTTPVerb, status: UInt16, after time: TimeAmount) {
-        var method = methods[Self.name(verb), default: Method()]
+        var method = methods[verb, default: Method()]
         method.handled[status, default: 0] &+= 1
         method.durations.record(nanoseconds: UInt64(max(0, time.nanoseconds)))
-        methods[Self.name(verb)] = method
+        methods[verb] = method
     }
 
     func write(into page: inout ByteBuffer) {
-        let methods = methods.sorted { $0.key < $1.key }
+        let methods = methods.map { (name: "\($0.key)".uppercased(), method: $0.value) }.sorted { $0.name < $1.name }
         page.writeMetricHeader("etcd_proxy_requests_total", .counter, help: "Number of requests that the proxy has received.")
         for (name, method) in methods { page.writeString("etcd_proxy_requests_total{method=\"\(name)\"} \(method.requests)\n") }
         page.writeMetricHeader(
@@ -71,9 +59,7 @@ final class ProxyMetrics {
             "etcd_proxy_handling_duration_seconds", .histogram,
             help: "Time until the response headers of a forwarded request arrive, in seconds.")
         for (name, method) in methods {
-            page.writeHistogram(
-                "etcd_proxy_handling_duration_seconds", "method=\"\(name)\"", method.durations.bounds,
-                method.durations.counts, method.durations.sumNanoseconds)
+            page.writeHistogram("etcd_proxy_handling_duration_seconds", "method=\"\(name)\"", method.durations)
         }
     }
 }

@@ -1,6 +1,7 @@
 import APICommon
 import ReplicaCore
 import ReplicaRuntime
+import TLS
 import V3API
 
 /// The operator's settings for the client API.
@@ -26,8 +27,8 @@ package struct ClientAPIConfiguration: Sendable {
     package var requestTimeoutMilliseconds = 7000
     /// Sets the process's log level by its upper-case name. Returns false for an unknown name.
     package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
-    /// Returns the current metrics of the process's certificates.
-    package var certificates: @Sendable () -> [CertificateMetrics] = { [] }
+    /// Returns the current metrics of the certificates of the `client` and `peer` ports.
+    package var certificates: @Sendable () -> [(port: String, metrics: TLSPolicy.TLSMetrics)] = { [] }
     package var featureGates: [FeatureGateState] = []
     /// The source of the scrub's metrics.
     package var scrubber: Scrubber?
@@ -44,26 +45,5 @@ package struct FeatureGateState: Equatable, Sendable {
 
     package init(name: String, isBeta: Bool, isEnabled: Bool) {
         (self.name, self.isBeta, self.isEnabled) = (name, isBeta, isEnabled)
-    }
-}
-
-/// The certificate metrics of the client or the peer port, for `/metrics`.
-package struct CertificateMetrics: Sendable {
-    /// `client` or `peer`.
-    package var port: String
-    /// Unix time in seconds; nil if there is no certificate.
-    package var certificateExpires: Int?
-    /// The earliest expiry among the trusted CAs; nil if the system trust store is used.
-    package var authorityExpires: Int?
-    package var renewals: Int
-    /// The number of changed files that could not be loaded.
-    package var failures: Int
-
-    package init(port: String, certificateExpires: Int?, authorityExpires: Int?, renewals: Int, failures: Int) {
-        self.port = port
-        self.certificateExpires = certificateExpires
-        self.authorityExpires = authorityExpires
-        self.renewals = renewals
-        self.failures = failures
     }
 }

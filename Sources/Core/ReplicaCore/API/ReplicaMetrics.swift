@@ -65,15 +65,15 @@ package struct ReplicaCounters: Sendable {
     /// Payload bytes written to the log.
     package var logBytesWritten: UInt64 = 0
     /// Durations of commits of `log.db` with their fsync.
-    package var logCommits = DurationMetrics.disk
+    package var logCommits = DurationHistogram.disk
     /// Durations of commits of `tree.db`.
-    package var stateCommits = DurationMetrics.disk
+    package var stateCommits = DurationHistogram.disk
     /// The time to apply an entry, indexed by `ApplyKind`.
     package var applies = [OutcomeDurations](repeating: OutcomeDurations(.apply), count: ApplyKind.allCases.count)
     /// Entries that took longer than `--warning-apply-duration`.
     package var slowApplies: UInt64 = 0
     /// Durations of copies of the state database, for backups and snapshots.
-    package var copies = DurationMetrics.copy
+    package var copies = DurationHistogram.copy
     /// Whether a snapshot is being installed.
     package var isInstalling = false
     /// The size of the state database, including free pages and changes that are not yet flushed.
@@ -100,7 +100,7 @@ package struct MVCCMetrics: Sendable {
     /// The rows that compactions have deleted.
     package var compactedRows: UInt64 = 0
     package var leasesGranted: UInt64 = 0
-    package var leaseTTLs = DurationMetrics(first: 1_000_000_000, bounds: 24)
+    package var leaseTTLs = DurationHistogram(first: 1_000_000_000, bounds: 24)
     /// Renewals handled by this member as the leader.
     package var leasesRenewed: UInt64 = 0
     package var leasesExpired: UInt64 = 0
@@ -141,16 +141,12 @@ package struct MVCCMetrics: Sendable {
     }
 }
 
-/// An alias for the client APIs, which do not import `Codec`.
-package typealias DurationMetrics = DurationHistogram
-package typealias AppliedKind = ApplyKind
-
 /// The durations of one kind of operation, by etcd's label `success`.
 package struct OutcomeDurations: Sendable {
-    package private(set) var successes: DurationMetrics
-    package private(set) var failures: DurationMetrics
+    package private(set) var successes: DurationHistogram
+    package private(set) var failures: DurationHistogram
 
-    package init(_ buckets: DurationMetrics) { (successes, failures) = (buckets, buckets) }
+    package init(_ buckets: DurationHistogram) { (successes, failures) = (buckets, buckets) }
 
     package mutating func add(_ other: OutcomeDurations) {
         successes.add(other.successes)
@@ -169,12 +165,12 @@ package struct PeerRecord: Sendable {
         package var sending: UInt64 = 0
         package var sent: UInt64 = 0
         package var sendFailures: UInt64 = 0
-        package var sendDurations = DurationMetrics.transfer
+        package var sendDurations = DurationHistogram.transfer
         package var receiving: UInt64 = 0
         package var received: UInt64 = 0
         package var receiveFailures: UInt64 = 0
         /// From the first byte until the snapshot is verified.
-        package var receiveDurations = DurationMetrics.transfer
+        package var receiveDurations = DurationHistogram.transfer
 
         package init() {}
     }
@@ -188,7 +184,7 @@ package struct PeerRecord: Sendable {
     package var sendFailures: UInt64 = 0
     /// Streams from the peer that were closed because their contents could not be decoded.
     package var receiveFailures: UInt64 = 0
-    package var roundTrips = DurationMetrics.roundTrip
+    package var roundTrips = DurationHistogram.roundTrip
     package var snapshots = Snapshots()
 
     package init(id: UInt64) { self.id = id }

@@ -1,3 +1,4 @@
+import Codec
 import ReplicaCore
 
 /// The counts, status codes and durations of the calls of one v3 method.
@@ -14,14 +15,11 @@ package struct CallCounts: Sendable {
     package var messagesSent: UInt64 = 0
     /// Indexed by status code.
     package private(set) var handled = [UInt64](repeating: 0, count: 17)
-    /// In non-cumulative buckets; empty without `--metrics extensive`.
-    package private(set) var durations: [UInt64]
-    package private(set) var nanoseconds: UInt64 = 0
+    /// Nil without `--metrics extensive`.
+    package private(set) var durations: DurationHistogram?
     package private(set) var requests = OutcomeDurations(.disk)
     /// The durations of successful calls, for the maintenance methods that have a histogram of their own.
-    package private(set) var work: (name: String, durations: DurationMetrics)?
-    /// The Prometheus client libraries' default buckets, in milliseconds.
-    package static let bounds: [UInt64] = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000]
+    package private(set) var work: (name: String, durations: DurationHistogram)?
 
     private static let bidiStreams = ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"]
     private static let requestTypes = [
@@ -29,14 +27,14 @@ package struct CallCounts: Sendable {
         "LeaseGrant": "LeaseGrant", "LeaseRevoke": "LeaseRevoke", "Alarm": "Alarm",
     ]
     private static let workHistograms = [
-        "Defragment": ("etcd_disk_backend_defrag_duration_seconds", DurationMetrics(first: 100_000_000, bounds: 13)),
-        "Hash": ("etcd_mvcc_hash_duration_seconds", DurationMetrics(first: 10_000_000, bounds: 15)),
-        "HashKV": ("etcd_mvcc_hash_rev_duration_seconds", DurationMetrics(first: 10_000_000, bounds: 15)),
+        "Defragment": ("etcd_disk_backend_defrag_duration_seconds", DurationHistogram(first: 100_000_000, bounds: 13)),
+        "Hash": ("etcd_mvcc_hash_duration_seconds", DurationHistogram(first: 10_000_000, bounds: 15)),
+        "HashKV": ("etcd_mvcc_hash_rev_duration_seconds", DurationHistogram(first: 10_000_000, bounds: 15)),
     ]
 
     init(method path: String, isStream: Bool, recordsLatency: Bool) {
         (self.path, self.isStream) = (path, isStream)
-        durations = recordsLatency ? [UInt64](repeating: 0, count: Self.bounds.count + 1) : []
+        durations = recordsLatency ? .grpcCall : nil
         let parts = path.split(separator: "/")
         let (service, method) = (parts.first ?? "", String(parts.last ?? ""))
         let kind = !isStream ? "unary" : Self.bidiStreams.contains(path) ? "bidi_stream" : "server_stream"
@@ -53,8 +51,7 @@ package struct CallCounts: Sendable {
         messagesReceived &+= other.messagesReceived
         messagesSent &+= other.messagesSent
         handled.merge(other.handled) { $0 &+= $1 }
-        durations.merge(other.durations) { $0 &+= $1 }
-        nanoseconds &+= other.nanoseconds
+        if let added = other.durations { durations?.add(added) }
         requests.add(other.requests)
         if let added = other.work { work?.durations.add(added.durations) }
     }
@@ -64,10 +61,7 @@ package struct CallCounts: Sendable {
     fileprivate mutating func end(_ code: GRPCCode, _ trace: RequestTrace, at now: Int64, _ shared: inout V3Counts) {
         handled[Int(code.rawValue)] &+= 1
         let elapsed = max(0, now - trace.start)
-        if !durations.isEmpty {
-            durations[Self.bounds.firstIndex { elapsed <= $0 * 1_000_000 } ?? Self.bounds.count] &+= 1
-            nanoseconds &+= UInt64(elapsed)
-        }
+        durations?.record(nanoseconds: UInt64(elapsed))
         if code == .ok { work?.durations.record(nanoseconds: UInt64(elapsed)) }
         // etcd rejects an invalid request before it starts to measure.
         guard requestType != nil, code != .invalidArgument else { return }

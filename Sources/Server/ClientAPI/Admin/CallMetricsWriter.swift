@@ -1,4 +1,5 @@
 import APICommon
+import Codec
 import HTTPTransport
 import NIOCore
 import ReplicaCore
@@ -53,12 +54,10 @@ struct CallMetricsWriter {
                 page.writeString("grpc_server_handled_total{grpc_code=\"\(code)\",\(method.labels)} \(count)\n")
             }
         }
-        let timed = methods.filter { !$0.durations.isEmpty }
-        if timed.isEmpty { return }
+        guard methods.contains(where: { $0.durations != nil }) else { return }
         page.writeMetricHeader("grpc_server_handling_seconds", .histogram, help: "Duration of v3 calls, in seconds.")
-        let bounds = CallCounts.bounds.map { Double($0) / 1000 }
-        for method in timed {
-            page.writeHistogram("grpc_server_handling_seconds", method.labels, bounds, method.durations, method.nanoseconds)
+        for method in methods {
+            if let durations = method.durations { page.writeHistogram("grpc_server_handling_seconds", method.labels, durations) }
         }
     }
 
@@ -80,11 +79,7 @@ struct CallMetricsWriter {
 }
 
 extension ByteBuffer {
-    mutating func writeHistogram(_ name: String, _ labels: String, _ durations: DurationMetrics) {
-        writeHistogram(name, labels, durations.bounds, durations.counts, durations.sumNanoseconds)
-    }
-
-    mutating func writeMetric(_ name: String, _ durations: DurationMetrics, help: String) {
+    mutating func writeMetric(_ name: String, _ durations: DurationHistogram, help: String) {
         writeMetricHeader(name, .histogram, help: help)
         writeHistogram(name, "", durations)
     }

@@ -12,8 +12,8 @@ package struct HistoryMetrics {
     package init(status: ArchiverStatus) { self.status = status }
 
     package func write(into page: inout ByteBuffer) {
-        write(
-            "etclite_backup_age_seconds", .gauge, age(status.backupTime), into: &page,
+        page.writeMetric(
+            "etclite_backup_age_seconds", .gauge, age(status.backupTime),
             help: "Time since this member last made and verified a backup or a base snapshot, in seconds; +Inf if unknown.")
         if let window = status.window { writeHistory(window, into: &page) }
         if !status.destinations.isEmpty { writeArchive(into: &page) }
@@ -22,14 +22,9 @@ package struct HistoryMetrics {
     private func seconds(_ nanoseconds: Int64) -> String { "\(Double(nanoseconds / 1_000_000) / 1000)" }
     private func age(_ time: Int64?) -> String { time.map { seconds(max(0, now - max(0, $0))) } ?? "+Inf" }
 
-    private func write(_ name: String, _ kind: MetricKind, _ value: String, into page: inout ByteBuffer, help: String) {
-        page.writeMetricHeader(name, kind, help: help)
-        page.writeString("\(name) \(value)\n")
-    }
-
     private func writeHistory(_ window: RetainedWindow, into page: inout ByteBuffer) {
         func write(_ name: String, _ kind: MetricKind, _ value: String, help: String) {
-            self.write("etclite_history_" + name, kind, value, into: &page, help: help)
+            page.writeMetric("etclite_history_" + name, kind, value, help: help)
         }
         write("oldest_index", .gauge, "\(window.start.index)", help: "Log index after which the history has every change.")
         write("newest_index", .gauge, "\(window.end.index)", help: "Index of the last log entry in the history.")

@@ -27,13 +27,6 @@ struct ProcessMetrics {
         openDescriptors = Self.countDescriptors()
     }
 
-    /// Unix time in seconds.
-    static func secondsNow() -> Int {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return time.tv_sec
-    }
-
     private static func countDescriptors() -> UInt64 {
         guard let directory = opendir("/proc/self/fd") else { return 0 }
         defer { closedir(directory) }

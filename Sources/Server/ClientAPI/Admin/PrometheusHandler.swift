@@ -1,4 +1,5 @@
 import APICommon
+import Codec
 import GRPCTransport
 import HTTPTransport
 import MVCC
@@ -6,6 +7,7 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 import Synchronization
+import TLS
 import V2API
 import V3API
 
@@ -200,7 +202,7 @@ final class PrometheusHandler {
 
     private func writeDisk(into page: inout ByteBuffer) {
         let counters = replica?.counters ?? ReplicaCounters()
-        func write(_ name: String, _ histogram: DurationMetrics, help: String) { page.writeMetric(name, histogram, help: help) }
+        func write(_ name: String, _ histogram: DurationHistogram, help: String) { page.writeMetric(name, histogram, help: help) }
         write(
             "etcd_disk_wal_fsync_duration_seconds", counters.logCommits,
             help: "Duration of a commit of the Raft log including its fsync, in seconds.")
@@ -211,7 +213,7 @@ final class PrometheusHandler {
             "etcd_disk_backend_snapshot_duration_seconds", counters.copies,
             help: "Time to copy the state database for a backup or snapshot, in seconds.")
         page.writeMetricHeader("etcd_server_apply_duration_seconds", .histogram, help: "Time to apply a log entry, in seconds.")
-        for (kind, durations) in zip(AppliedKind.allCases, counters.applies) {
+        for (kind, durations) in zip(ApplyKind.allCases, counters.applies) {
             let labels: (String) -> String = { "op=\"\(kind.name)\",\($0),version=\"\(kind.isV2 ? "v2" : "v3")\"" }
             page.writeHistograms("etcd_server_apply_duration_seconds", durations, isShownAtZero: kind == .put, labels: labels)
         }
@@ -270,21 +272,20 @@ final class PrometheusHandler {
     private func writeCertificates(into page: inout ByteBuffer) {
         let certificates = configuration.certificates()
         guard !certificates.isEmpty else { return }
-        let now = ProcessMetrics.secondsNow()
+        let now = Int(WallClock.systemTime / 1_000_000_000)
         page.writeMetricHeader("etclite_tls_days_until_expiry", .gauge, help: "Time until a certificate in use expires, in days.")
-        for certificate in certificates {
-            for (kind, expires) in [("certificate", certificate.certificateExpires), ("authority", certificate.authorityExpires)]
-            {
+        for (port, certificate) in certificates {
+            for (kind, expires) in [("certificate", certificate.certificateExpires), ("authority", certificate.caExpires)] {
                 guard let expires else { continue }
                 let days = Double(expires - now) / 86_400
-                page.writeString("etclite_tls_days_until_expiry{port=\"\(certificate.port)\",kind=\"\(kind)\"} \(days)\n")
+                page.writeString("etclite_tls_days_until_expiry{port=\"\(port)\",kind=\"\(kind)\"} \(days)\n")
             }
         }
         page.writeMetric(
-            "etclite_tls_renewals_total", .counter, certificates.map { ("port", $0.port, String($0.renewals)) },
+            "etclite_tls_renewals_total", .counter, certificates.map { ("port", $0.port, String($0.metrics.renewals)) },
             help: "Number of successful reloads of the TLS files.")
         page.writeMetric(
-            "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.failures)) },
+            "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.metrics.failures)) },
             help: "Number of reloads that found invalid TLS files.")
         if listener != nil {
             page.writeMetric(
@@ -450,7 +451,7 @@ extension PrometheusHandler {
             page.writeMetricHeader(name, kind, help: help)
             for peer in peers { page.writeString("\(name){\(label)\"\(peer.id)\"} \(value(peer.metrics))\n") }
         }
-        func write(_ name: String, by label: String, help: String, _ histogram: (PeerRecord) -> DurationMetrics) {
+        func write(_ name: String, by label: String, help: String, _ histogram: (PeerRecord) -> DurationHistogram) {
             page.writeMetricHeader(name, .histogram, help: help)
             for peer in peers {
                 page.writeHistogram(name, "\(label)\"\(peer.id)\"", histogram(peer.metrics))

@@ -124,5 +124,5 @@ final class Certificates: Sendable {
     // MARK: Metrics
 
     /// For `/metrics`.
-    func metrics() -> [(kind: String, metrics: TLSPolicy.TLSMetrics)] { policies.map { ($0.name, $0.policy.metrics) } }
+    func metrics() -> [(port: String, metrics: TLSPolicy.TLSMetrics)] { policies.map { ($0.name, $0.policy.metrics) } }
 }

@@ -440,15 +440,7 @@ final class ServerLifecycle: @unchecked Sendable {
         api.v3.jwtProvider = jwtProvider
         api.v3.logSlowRequest = { Logger(label: "etcdserver").log(.warning, $0) }
         api.productVersion = BuildVersion.etclite
-        if let certificates {
-            api.certificates = {
-                certificates.metrics().map {
-                    CertificateMetrics(
-                        port: $0.kind, certificateExpires: $0.metrics.certificateExpires, authorityExpires: $0.metrics.caExpires,
-                        renewals: $0.metrics.renewals, failures: $0.metrics.failures)
-                }
-            }
-        }
+        if let certificates { api.certificates = certificates.metrics }
         api.loopTurns = loopTurns
         api.scrubber = scrubber
         api.setLogLevel = { LogThreshold.set(named: $0) }
