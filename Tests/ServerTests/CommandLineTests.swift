@@ -22,7 +22,7 @@ struct CommandLineTests {
             ("--enable-v2=F", false), ("--enable-v2=FALSE", false), ("--enable-v2=False", false),
         ])
     func booleansParseAsInGo(argument: String, value: Bool) {
-        #expect(LaunchResult([argument]).configuration.enableV2 == value)
+        #expect(LaunchResult([argument]).configuration.clientAPI.isV2Enabled == value)
     }
 
     @Test(

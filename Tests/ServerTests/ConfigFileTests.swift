@@ -40,24 +40,24 @@ struct ConfigFileTests {
         #expect(yaml.configuration.dataDirectory == "solo.etcd")
         #expect(yaml.configuration.listenClientURLs.map(\.text) == ["http://127.0.0.1:1", "http://127.0.0.1:2"])
         #expect(yaml.configuration.heartbeatMilliseconds == 50)
-        #expect(!yaml.configuration.enableV2)
-        #expect(yaml.configuration.corsOrigins == ["http://a:1"])
-        #expect(yaml.configuration.hostWhitelist == ["a", "b"])
+        #expect(!yaml.configuration.clientAPI.isV2Enabled)
+        #expect(yaml.configuration.clientAPI.corsOrigins == ["http://a:1"])
+        #expect(yaml.configuration.clientAPI.hostWhitelist == ["a", "b"])
         #expect(yaml.configuration.logOutputs == [.standardOutput])
         #expect(yaml.configuration.logLevel == .debug)
-        #expect(yaml.configuration.maxV2Events == 5000)
-        #expect(yaml.configuration.limits.maxHeaders == 10)
+        #expect(yaml.configuration.replica.maxV2Events == 5000)
+        #expect(yaml.configuration.httpLimits.maxHeadFields == 10)
         #expect(outcome(#"{"name": "j", "heartbeat-interval": 7}"#).configuration.heartbeatMilliseconds == 7)
     }
 
     @Test("A duration may be a hexadecimal number of nanoseconds")
     func hexadecimalDurationIsRead() {
-        #expect(outcome("grpc-keepalive-timeout: 0x77359400").configuration.keepAliveTimeoutSeconds == 2)
+        #expect(outcome("grpc-keepalive-timeout: 0x77359400").configuration.grpcLimits.keepAliveTimeoutSeconds == 2)
     }
 
     @Test func durationMayHaveAUnitAndLogOutputMayBeAList() {
         let configuration = outcome("grpc-keepalive-timeout: 5s\nlog-output: [stdout]").configuration
-        #expect(configuration.keepAliveTimeoutSeconds == 5 && configuration.logOutputs == [.standardOutput])
+        #expect(configuration.grpcLimits.keepAliveTimeoutSeconds == 5 && configuration.logOutputs == [.standardOutput])
     }
 
     @Test("An empty file keeps the defaults", arguments: ["", "---\n", "# only words\n", "~\n"])
@@ -84,7 +84,7 @@ struct ConfigFileTests {
             #expect(outcome.code == nil, "\(outcome.lines)")
             #expect(outcome.configuration.name == "é")
             #expect(outcome.configuration.heartbeatMilliseconds == 20)
-            #expect(outcome.configuration.corsOrigins == ["http://a:1"])
+            #expect(outcome.configuration.clientAPI.corsOrigins == ["http://a:1"])
             #expect(outcome.configuration.logOutputs == [.standardOutput])
         }
     }
@@ -202,7 +202,7 @@ struct ConfigFileTests {
 
     @Test(arguments: ["8589934592", "8.589934592e+09", "8589934592.0", "8_589_934_592", "0x200000000"])
     func wholeNumberMayBeWrittenAsFloat(text: String) {
-        #expect(outcome("quota-backend-bytes: \(text)").configuration.quotaBytes == 8_589_934_592)
+        #expect(outcome("quota-backend-bytes: \(text)").configuration.replica.quotaBytes == 8_589_934_592)
     }
 
     @Test func mergesThatMultiplyAreRejected() {

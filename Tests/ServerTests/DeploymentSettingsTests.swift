@@ -66,7 +66,7 @@ struct DeploymentSettingsTests {
         let result = LaunchResult(["--config-file=c"], hostEnvironment: .memory(files: ["c": text]))
         expectAccepted(result)
         let configuration = result.configuration
-        #expect(configuration.limits.reusesPort && configuration.retainedEntries == 100)
+        #expect(configuration.httpLimits.reusesPort && configuration.replica.retainedEntries == 100)
         #expect(configuration.peerTLS.requiresCertificate && configuration.httpOnlyURLs.map(\.port) == [2382])
     }
 }

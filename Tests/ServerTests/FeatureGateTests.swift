@@ -12,7 +12,7 @@ struct FeatureGateTests {
     func bothNamesWorkAsFlagVariableAndKey(name: String) {
         let variable = "ETCD_" + name.uppercased().replacing("-", with: "_")
         for result in [LaunchResult(["--\(name)=2s"]), LaunchResult([], environment: [variable: "2s"]), file("\(name): 2e9")] {
-            #expect(result.configuration.watchProgressNanoseconds == 2_000_000_000)
+            #expect(result.configuration.replica.watchProgressNanoseconds == 2_000_000_000)
             #expect(!result.notices.contains { $0.hasPrefix("W") && $0.lowercased().contains("progress") })
         }
     }
@@ -36,15 +36,15 @@ struct FeatureGateTests {
 
     @Test func repeatedGatesAddUpAndNamedOnesOverrideAllAlpha() {
         let repeated = LaunchResult(["--feature-gates=InitialCorruptCheck=true,", "--feature-gates= LeaseCheckpoint = true"])
-        #expect(repeated.configuration.initialCorruptCheck && repeated.configuration.checkpointsLeases)
+        #expect(repeated.configuration.replica.checksStateAtStart && repeated.configuration.replica.checkpointsLeases)
         let all = LaunchResult(["--feature-gates=InitialCorruptCheck=false,AllAlpha=true"]).configuration
-        #expect(!all.initialCorruptCheck && all.checkpointsLeases)
+        #expect(!all.replica.checksStateAtStart && all.replica.checkpointsLeases)
     }
 
     @Test func gateThatContradictsItsFlagIsRejected() {
         let flag = "--experimental-initial-corrupt-check"
         #expect(LaunchResult([flag, "--feature-gates=InitialCorruptCheck=false"]).stderr.contains("contradicts"))
-        #expect(LaunchResult([flag, "--feature-gates=InitialCorruptCheck=true"]).configuration.initialCorruptCheck)
+        #expect(LaunchResult([flag, "--feature-gates=InitialCorruptCheck=true"]).configuration.replica.checksStateAtStart)
     }
 
     @Test func onlyGatesWithoutEffectCauseWarning() {
@@ -55,8 +55,8 @@ struct FeatureGateTests {
 
     @Test func localAddressIsFirstAdvertisedOneThatIsNotLoopback() {
         let urls = "--initial-advertise-peer-urls=http://127.0.0.1:1,http://192.0.2.1:1,http://node:1"
-        let limits = LaunchResult([urls, "--feature-gates=SetMemberLocalAddr=true"]).configuration.peerConnections.limits
+        let limits = LaunchResult([urls, "--feature-gates=SetMemberLocalAddr=true"]).configuration.peerLimits
         #expect(limits.localAddress?.ipAddress == "192.0.2.1")
-        #expect(LaunchResult([urls]).configuration.peerConnections.localAddress == nil)
+        #expect(LaunchResult([urls]).configuration.peerLimits.localAddress == nil)
     }
 }

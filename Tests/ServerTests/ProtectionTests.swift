@@ -91,11 +91,11 @@ struct ProtectionTests {
 
     @Test func featureGatesTurnOnTheCorruptionCheckAndLeaseCheckpoints() {
         let on = LaunchResult(["--feature-gates=InitialCorruptCheck=true, LeaseCheckpoint=1"])
-        #expect(on.configuration.initialCorruptCheck && on.configuration.checkpointsLeases)
+        #expect(on.configuration.replica.checksStateAtStart && on.configuration.replica.checkpointsLeases)
         #expect(!on.notices.contains { $0.contains("has no effect") })
         let off = LaunchResult(["--feature-gates=LeaseCheckpoint=false"]).configuration
-        #expect(!off.initialCorruptCheck && !off.checkpointsLeases)
-        #expect(LaunchResult(["--experimental-initial-corrupt-check"]).configuration.initialCorruptCheck)
+        #expect(!off.replica.checksStateAtStart && !off.replica.checkpointsLeases)
+        #expect(LaunchResult(["--experimental-initial-corrupt-check"]).configuration.replica.checksStateAtStart)
     }
 
     @Test func securityFlagMissingFromConfigFileAbortsStartup() {

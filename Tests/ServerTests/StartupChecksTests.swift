@@ -17,7 +17,8 @@ struct StartupChecksTests {
 
     @Test func skipCheckStageTurnsV2OffAndToleratesItsKeys() {
         let outcome = LaunchResult(["--v2-deprecation=write-only-skip-check"])
-        #expect(outcome.code == nil && !outcome.configuration.enableV2 && !outcome.configuration.forbidsV2Keys)
+        #expect(
+            outcome.code == nil && !outcome.configuration.clientAPI.isV2Enabled && !outcome.configuration.replica.forbidsV2Keys)
     }
 
     @Test(
@@ -229,12 +230,12 @@ struct StartupChecksTests {
         arguments: [([], 0), (["--quota-backend-bytes=16777216"], 16_777_216), (["--quota-backend-bytes=-1"], 0)]
             as [([String], UInt64)])
     func quotaFlagSetsQuotaUnlessNegative(flags: [String], bytes: UInt64) {
-        #expect(LaunchResult(flags).configuration.quotaBytes == bytes)
+        #expect(LaunchResult(flags).configuration.replica.quotaBytes == bytes)
     }
 
     @Test("The quota accepts Go's integer syntax", arguments: ["0x1000000", "0100000000", "0o100000000", "+0x1000000"])
     func quotaAcceptsGoIntegerSyntax(text: String) {
-        #expect(LaunchResult(["--quota-backend-bytes=\(text)"]).configuration.quotaBytes == 16_777_216)
+        #expect(LaunchResult(["--quota-backend-bytes=\(text)"]).configuration.replica.quotaBytes == 16_777_216)
     }
 
     @Test("A version that is not three numbers is rejected", arguments: ["3.x.5.24", "3.5.24.", "+3.5.24", "3.5", "3..24"])
@@ -289,7 +290,7 @@ struct LegacyAddressTests {
 
     @Test("The largest allowed write fits into a peer frame and into a database row")
     func largestWriteFitsFrameAndRow() throws {
-        #expect(LaunchResult(["--max-request-body-bytes=267382584"]).configuration.limits.maxRequestBodyBytes == 267_382_584)
+        #expect(LaunchResult(["--max-request-body-bytes=267382584"]).configuration.httpLimits.maxBodyBytes == 267_382_584)
         let limits = PeerLimits()
         let payload = EntryPayload(
             kind: .keys, value: [UInt8](repeating: 0, count: limits.maxEntryBytes - EntryPayload.empty.size))

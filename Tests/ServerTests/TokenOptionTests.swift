@@ -13,7 +13,7 @@ struct TokenOptionTests {
             tokens.method == "RS256" && tokens.publicKeyFile == "/p" && tokens.privateKeyFile == "/k"
                 && tokens.secondsToLive == 5400)
         #expect(LaunchResult(["--auth-token=simple"]).configuration.tokens == TokenOptions())
-        #expect(LaunchResult(["--auth-token-ttl=7"]).configuration.tokenSeconds == 7)
+        #expect(LaunchResult(["--auth-token-ttl=7"]).configuration.replica.tokenSeconds == 7)
     }
 
     @Test("A certificate is accepted in place of the public key")

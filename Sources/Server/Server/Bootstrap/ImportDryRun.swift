@@ -88,7 +88,7 @@ struct ImportDryRun {
         guard vote.memberIDs.count > 1, !configuration.forceNewCluster, let peerTLS else { return }
         let client = PeerClient(
             loop: MultiThreadedEventLoopGroup.singleton.next(), tls: peerTLS,
-            localAddress: configuration.peerConnections.localAddress)
+            localAddress: configuration.peerLimits.localAddress)
         // The transport does not dial its own ID.
         let stranger = ImportVote(cluster: vote.cluster, member: ~vote.member, log: vote.log, memberIDs: [])
         let probe = try HandshakeProbe(as: stranger, client: client) { _ in }

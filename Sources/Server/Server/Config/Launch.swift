@@ -71,9 +71,9 @@ private struct LaunchAttempt {
             configuration.dataDirectory, importsEtcd: configuration.importsEtcd,
             hostEnvironment: hostEnvironment)
         notices += survey.notices
-        configuration.proxy.isStored = survey.holdsProxy
+        configuration.holdsProxy = survey.holdsProxy
         // An existing member stays a member. etcd ignores `--proxy` silently here.
-        if survey.holdsMember { configuration.proxy.mode = .off }
+        if survey.holdsMember { configuration.proxyMode = .off }
         notices += try StartupChecks.verifySupport(
             settings, isBootstrapping: !survey.holdsMember, memberDirectory: configuration.memberDirectory,
             hostEnvironment: hostEnvironment)

@@ -27,7 +27,8 @@ extension ServerConfiguration {
         return ["log-level", "log-outputs", "enable-log-rotation"].contains(where: settings.isGiven) ? .json : .text
     }
 
-    static func logOutputs(_ settings: Settings) -> [LogOutput] {
+    /// Every line goes to every output. Never empty.
+    var logOutputs: [LogOutput] {
         var outputs: [LogOutput] = []
         for item in Blanks.items(settings.text("log-outputs")) {
             let output: LogOutput =

@@ -18,7 +18,7 @@ enum TLSOptions {
 
     static func clients(_ settings: Settings) -> TLSSettings {
         var tls = common(settings, "")
-        tls.revocationFile = given("client-crl-file", settings)
+        tls.revocationFile = settings.given("client-crl-file")
         tls.allowedCommonNames = Blanks.items(settings.text("client-cert-allowed-cn"))
         tls.allowedHostnames = Blanks.items(settings.text("client-cert-allowed-hostname"))
         return tls
@@ -26,7 +26,7 @@ enum TLSOptions {
 
     static func peers(_ settings: Settings) -> TLSSettings {
         var tls = common(settings, "peer-")
-        tls.revocationFile = given("peer-crl-file", settings)
+        tls.revocationFile = settings.given("peer-crl-file")
         tls.allowedCommonNames = Blanks.items(settings.text("peer-cert-allowed-cn"))
         tls.allowedHostnames = Blanks.items(settings.text("peer-cert-allowed-hostname"))
         tls.checksAddress = !settings.boolean("peer-skip-client-san-verification")
@@ -36,27 +36,23 @@ enum TLSOptions {
 
     /// Whether the member generates its own certificate: auto TLS is enabled and no certificate is given.
     static func isAutomatic(_ prefix: String, _ settings: Settings) -> Bool {
-        settings.boolean(prefix + "auto-tls") && given(prefix + "cert-file", settings) == nil
+        settings.boolean(prefix + "auto-tls") && settings.given(prefix + "cert-file") == nil
     }
 
     private static func common(_ settings: Settings, _ prefix: String) -> TLSSettings {
         var tls = TLSSettings()
-        tls.certificateFile = given(prefix + "cert-file", settings)
-        tls.keyFile = given(prefix + "key-file", settings)
-        tls.clientCertificateFile = given(prefix + "client-cert-file", settings)
-        tls.clientKeyFile = given(prefix + "client-key-file", settings)
+        tls.certificateFile = settings.given(prefix + "cert-file")
+        tls.keyFile = settings.given(prefix + "key-file")
+        tls.clientCertificateFile = settings.given(prefix + "client-cert-file")
+        tls.clientKeyFile = settings.given(prefix + "client-key-file")
         // As in etcd 0.4 and 2.x, `ca-file` sets the CA and also requires certificates.
-        let old = given(prefix + "ca-file", settings)
-        tls.trustedCAFile = given(prefix + "trusted-ca-file", settings) ?? old
+        let old = settings.given(prefix + "ca-file")
+        tls.trustedCAFile = settings.given(prefix + "trusted-ca-file") ?? old
         tls.requiresCertificate = settings.boolean(prefix + "client-cert-auth") || old != nil
         tls.cipherSuites = Blanks.items(settings.text("cipher-suites")).compactMap { CipherSuite($0) }
         tls.minimumVersion = TLSSettings.Version(rawValue: settings.text("tls-min-version")) ?? .tls12
         tls.maximumVersion = TLSSettings.Version(rawValue: settings.text("tls-max-version")) ?? .tls13
         return tls
-    }
-
-    private static func given(_ name: String, _ settings: Settings) -> String? {
-        settings.isGiven(name) ? settings.text(name) : nil
     }
 
     // MARK: Checks

@@ -30,7 +30,7 @@ enum V3DiscoveryOptions {
 
     /// Nil if v3 discovery is not used.
     static func settings(_ settings: Settings) -> V3DiscoverySettings? {
-        func text(_ name: String) -> String? { settings.isGiven("discovery-" + name) ? settings.text("discovery-" + name) : nil }
+        func text(_ name: String) -> String? { settings.given("discovery-" + name) }
         func timeout(_ name: String) -> Duration? {
             text(name).flatMap { GoLiteral.duration($0) }.flatMap { $0 > 0 ? .nanoseconds(min($0, 1 << 55)) : nil }
         }
@@ -66,8 +66,6 @@ enum V3DiscoveryOptions {
         }
         do { _ = try discovery.urls() } catch { throw .verification("invalid --discovery-endpoints: \(error)") }
     }
-
-    // MARK: Secrets
 
     // MARK: Config file
 

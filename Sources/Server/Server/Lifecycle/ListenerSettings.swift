@@ -11,21 +11,6 @@ extension EndpointURL {
     }
 }
 
-extension ConnectionLimits {
-    var transport: HTTPServerLimits {
-        var limits = HTTPServerLimits()
-        limits.maxConnections = maxConnections
-        limits.maxBodyBytes = maxRequestBodyBytes
-        limits.reusesPort = reusesPort
-        limits.maxHeadBytes = maxHeaderBytes
-        limits.maxHeadFields = maxHeaders
-        limits.headTimeoutSeconds = max(1, headerTimeoutMilliseconds / 1000)
-        limits.bodyTimeoutSeconds = max(1, bodyTimeoutMilliseconds / 1000)
-        limits.idleTimeoutSeconds = max(1, idleTimeoutMilliseconds / 1000)
-        return limits
-    }
-}
-
 extension Listener {
     /// - Parameter endpoint: `client` or `peer`.
     func logRejectedHandshakes(endpoint: String) {

@@ -138,7 +138,7 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private var peerClient: PeerClient {
-        PeerClient(loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerConnections.localAddress) {
+        PeerClient(loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerLimits.localAddress) {
             Signals.isShutdownPending
         }
     }
@@ -156,7 +156,7 @@ final class ServerLifecycle: @unchecked Sendable {
         let mayFallBack =
             configuration.discovery.token != nil && configuration.discovery.fallsBackToProxy && !directory.isInitialised
         if configuration.isProxy || mayFallBack { return 1 }
-        return configuration.limits.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
+        return configuration.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
     }
 
     private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
@@ -185,16 +185,9 @@ final class ServerLifecycle: @unchecked Sendable {
             try bind(listener, to: configuration.listenPeerURLs, certificates.peers, isPeerPort: true)
         }
         let log = embed
-        var calls = GRPCLimits()
-        if configuration.maxConcurrentStreams > 0 { calls.maxCalls = min(calls.maxCalls, configuration.maxConcurrentStreams) }
-        calls.maxMessageBytes = api.v3.maxMessageBytes
-        calls.minPingNanoseconds = configuration.minPingNanoseconds
-        (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (
-            configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds
-        )
-        let maxClientConnections = min(configuration.limits.maxConnections, descriptors.clients)
+        let maxClientConnections = min(configuration.httpLimits.maxConnections, descriptors.clients)
         self.maxClientConnections = maxClientConnections
-        if maxClientConnections < configuration.limits.maxConnections {
+        if maxClientConnections < configuration.httpLimits.maxConnections {
             embed.notice(
                 "client connections are limited to \(maxClientConnections) by the file descriptor limit; the rest is reserved for peers and files"
             )
@@ -207,7 +200,7 @@ final class ServerLifecycle: @unchecked Sendable {
             limits(maxConnections: max(1, maxClientConnections - httpConnections), servesV3: true)
         ) { router in
             httpURLs.isEmpty ? router as any HTTPResponder : GRPCPortHandler(router)
-        } configure: { [calls] listener, part in
+        } configure: { [calls = configuration.grpcLimits] listener, part in
             part.router.listener = listener
             let server = GRPCServer(
                 responder: part.router.grpc, limits: calls, loop: part.loop, isServing: false, budget: part.budget)
@@ -230,7 +223,7 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private func limits(maxConnections: Int, servesV3: Bool = false) -> HTTPServerLimits {
-        var limits = configuration.limits.transport
+        var limits = configuration.httpLimits
         limits.maxConnections = maxConnections
         let v3 = api.v3
         if servesV3 { limits.largerBodies = (Array("/v3".utf8), v3.maxJSONBytes) }
@@ -293,9 +286,7 @@ final class ServerLifecycle: @unchecked Sendable {
     // MARK: Replica
 
     private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: ImportElection?) throws {
-        var settings = ReplicaConfiguration(
-            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-            clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: .none)
+        var settings = configuration.replica
         if let imported { settings.joinPeers = try imported.run() }
         let importVote = imported?.files.vote
         let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
@@ -312,14 +303,13 @@ final class ServerLifecycle: @unchecked Sendable {
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
             try EtcdMarker.create(in: directory.member)
         }
-        configuration.configure(&settings)
         CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
             try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
                 try ReplicaService.open(
                     directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
-                    peerLimits: configuration.peerConnections.limits,
+                    peerLimits: configuration.peerLimits,
                     scrubber: scrubber, importID: importVote?.source?.importID ?? 0, logEvent: { log.write($0) },
                     logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
                     onStart: {
@@ -445,7 +435,6 @@ final class ServerLifecycle: @unchecked Sendable {
         api.scrubber = scrubber
         api.setLogLevel = { LogThreshold.set(named: $0) }
         if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer) }
-        if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }
         return api
     }
 
@@ -545,20 +534,13 @@ extension ServerLifecycle {
     ///
     /// - Parameter handlers: The handlers of the ports that are already bound.
     private func becomeProxy(_ handlers: NIOLoopBound<PortHandlers>, of peers: [String]) throws {
-        let settings = configuration.proxy
-        var proxy = ProxyConfiguration()
-        proxy.isReadOnly = settings.mode == .readonly
-        proxy.failureWait = .milliseconds(Int64(settings.failureWaitMilliseconds))
-        proxy.refreshInterval = .milliseconds(Int64(settings.refreshIntervalMilliseconds))
-        proxy.dialTimeout = .milliseconds(Int64(settings.dialTimeoutMilliseconds))
-        proxy.writeTimeout = .milliseconds(Int64(settings.writeTimeoutMilliseconds))
-        proxy.readTimeout = settings.readTimeoutMilliseconds == 0 ? nil : .milliseconds(Int64(settings.readTimeoutMilliseconds))
+        var proxy = configuration.proxy
         proxy.maxConnections = FileDescriptorBudget.maxUpstreamConnections(
             limit: HostEnvironment.live.fileDescriptorLimit(), clients: maxClientConnections)
         let file = ProxyClusterFile(configuration.dataDirectory)
         try file.prepare()
         let cluster = ProxiedCluster(peers, file: file, client: peerClient)
-        let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
+        let policy = BrowserPolicy(origins: api.corsOrigins, hosts: api.hostWhitelist)
         // A process that may become a proxy has one connection loop.
         let part = try self.loop.submit { handlers.value.clients.parts[0] }.wait()
         let (loop, forwarding) = (part.eventLoop, proxy)
