@@ -16,8 +16,7 @@ extension HostEnvironment {
             resolve: { hosts[$0] },
             isLocalAddress: { addresses.contains($0) },
             defaultAddress: { defaultAddress },
-            fileDescriptorLimit: { descriptors },
-            now: { (1_795_248_453, 199_688) })
+            fileDescriptorLimit: { descriptors })
     }
 }
 

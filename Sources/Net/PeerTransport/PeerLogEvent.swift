@@ -1,4 +1,5 @@
 import Codec
+import Logging
 import Raft
 
 /// A peer transport event to log. The messages match etcd's where it has one.
@@ -34,9 +35,7 @@ package enum PeerLogEvent: Equatable, Sendable {
     case snapshotReceived(MemberID, LogPosition, bytes: UInt64)
     case snapshotReceiveFailed(MemberID, reason: String)
 
-    package enum Severity: Sendable { case info, warning, error }
-
-    package var severity: Severity {
+    package var severity: Logger.Level {
         switch self {
         case .active, .snapshotSending, .snapshotSent(_, _, .delivered), .snapshotReceiving, .snapshotReceived, .snapshotProgress,
             .snapshotResumed:

@@ -6,17 +6,10 @@ import NIOPosix
 
 /// A bounded pool of connections to the members. Confined to the proxy's event loop.
 final class MemberConnectionPool {
-    enum PoolError: Error, CustomStringConvertible {
+    enum PoolError: Error {
         /// A local limit was reached; the member is not at fault.
         case tooMany
         case failed(String)
-
-        var description: String {
-            switch self {
-            case .tooMany: "too many connections"
-            case .failed(let reason): reason
-            }
-        }
     }
 
     private let configuration: ProxyConfiguration

@@ -22,9 +22,9 @@ package final class ProxyEndpoints {
     }
 
     /// The available endpoints, in the order in which to try them.
-    package func available(at now: NIODeadline = .now()) -> [HTTPURL] {
+    package func available() -> [HTTPURL] {
         for index in all.indices {
-            guard let end = all[index].unavailableUntil, end <= now else { continue }
+            guard let end = all[index].unavailableUntil, end <= .now() else { continue }
             all[index].unavailableUntil = nil
             log.info("marked endpoint \(all[index].url.text) available")
         }
@@ -60,11 +60,11 @@ package final class ProxyEndpoints {
     }
 
     /// Skips an endpoint for `failureWait` after a failed connection attempt.
-    func markUnavailable(_ url: HTTPURL, because reason: String, at now: NIODeadline = .now()) {
+    func markUnavailable(_ url: HTTPURL, because reason: String) {
         guard let index = all.firstIndex(where: { $0.url == url }), all[index].unavailableUntil == nil else { return }
         log.warning("failed to direct request to \(url.text): \(reason)")
         guard failureWait > .zero else { return }
-        all[index].unavailableUntil = now + failureWait
+        all[index].unavailableUntil = .now() + failureWait
         log.info("marked endpoint \(url.text) unavailable for \(failureWait.nanoseconds / 1_000_000) ms")
     }
 }

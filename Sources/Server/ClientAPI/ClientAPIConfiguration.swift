@@ -10,7 +10,6 @@ package struct ClientAPIConfiguration: Sendable {
     package var corsOrigins = ["*"]
     /// The names that clients may use in `Host` (`--host-whitelist`); `*` allows all. Not checked on TLS connections.
     package var hostWhitelist = ["*"]
-    package var isHostChecked = true
     /// If false, every path under `/v2` returns 404.
     package var isV2Enabled = true
     package var accessPolicy = AccessPolicy()

@@ -5,6 +5,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import ReplicaRuntime
+import StorageFiles
 
 /// The server's entry point: parses the options, starts the components, serves until a signal arrives, and shuts down gracefully.
 package enum EtcliteServer {
@@ -110,12 +111,7 @@ enum Signals {
 /// Blocking, unbuffered output to a file descriptor.
 enum FileOutput {
     static func write(_ text: String, to descriptor: Int32) {
-        var rest = Array(text.utf8)[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { return }
-            rest = rest.dropFirst(count)
-        }
+        // There is nowhere to report a failure.
+        try? FileOperations.writeAll(Array(text.utf8)[...], to: descriptor, name: "the output")
     }
 }

@@ -120,7 +120,10 @@ package final class MembersEndpoint {
     /// Parses the body, which must be an object or null.
     private static func body(of request: HTTPRequest) throws(RequestError) -> JSONValue {
         let type = request.bytes(of: .contentType) ?? []
-        guard MediaType.isJSON(type) else { throw .badContentType(type) }
+        guard MediaType.isJSON(type) else {
+            let message = Array("Bad Content-Type ".utf8) + type + Array(", accept application/json".utf8)
+            throw RequestError(status: .unsupportedMediaType, message: message)
+        }
         if case .tooLarge = request.bodyState { throw .badRequest("request body too large") }
         do throws(JSONValue.Malformed) {
             let value = try JSONValue.parse(request.body.readableBytesUInt8Span.array)
@@ -155,27 +158,14 @@ package final class MembersEndpoint {
         return texts
     }
 
-    private enum RequestError: Error {
-        case noSuchMember([UInt8])
-        case badContentType([UInt8])
-        case badRequest(String)
+    private struct RequestError: Error {
+        let status: HTTPStatus
+        let message: [UInt8]
 
-        var status: HTTPStatus {
-            switch self {
-            case .noSuchMember: .notFound
-            case .badContentType: .unsupportedMediaType
-            case .badRequest: .badRequest
-            }
+        static func noSuchMember(_ name: [UInt8]) -> Self {
+            Self(status: .notFound, message: Array("No such member: ".utf8) + name)
         }
-
-        var message: [UInt8] {
-            switch self {
-            case .noSuchMember(let name): Array("No such member: ".utf8) + name
-            case .badContentType(let type):
-                Array("Bad Content-Type ".utf8) + type + Array(", accept application/json".utf8)
-            case .badRequest(let text): Array(text.utf8)
-            }
-        }
+        static func badRequest(_ text: String) -> Self { Self(status: .badRequest, message: Array(text.utf8)) }
     }
 }
 

@@ -4,23 +4,13 @@ import HTTPTransport
 import NIOCore
 import ReplicaRuntime
 
-/// Serves `/v2/stats/...`. Each response is one line of JSON without a newline.
+/// Serves `/v2/stats/...`. Each response is one line of JSON without a newline. The caller refreshes the statistics.
 package final class StatsEndpoint {
     private let replica: any ReplicaBackend
 
     package init(replica: any ReplicaBackend) { self.replica = replica }
 
     package func respondWithSelfStats(on exchange: HTTPExchange) {
-        replica.refreshStatistics { [self] in writeSelfStats(on: exchange) }
-    }
-    package func respondWithLeaderStats(on exchange: HTTPExchange) {
-        replica.refreshStatistics { [self] in writeLeaderStats(on: exchange) }
-    }
-    package func respondWithStoreStats(on exchange: HTTPExchange) {
-        replica.refreshStatistics { [self] in writeStoreStats(on: exchange) }
-    }
-
-    private func writeSelfStats(on exchange: HTTPExchange) {
         let status = replica.status
         var body = ByteBuffer()
         body.writeStaticString("{\"name\":")
@@ -45,7 +35,7 @@ package final class StatsEndpoint {
         exchange.respond(.ok, .json, body: body)
     }
 
-    private func writeLeaderStats(on exchange: HTTPExchange) {
+    package func respondWithLeaderStats(on exchange: HTTPExchange) {
         let status = replica.status
         guard status.isLeader, let followers = replica.followers else {
             return HTTPResponses.message(exchange, .forbidden, "not current leader")
@@ -69,7 +59,7 @@ package final class StatsEndpoint {
         exchange.respond(.ok, .json, body: body)
     }
 
-    private func writeStoreStats(on exchange: HTTPExchange) {
+    package func respondWithStoreStats(on exchange: HTTPExchange) {
         let statistics = replica.storeStatistics
         var body = ByteBuffer()
         func add(_ name: StaticString, _ number: UInt64, isFirst: Bool = false) {

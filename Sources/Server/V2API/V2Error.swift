@@ -53,21 +53,16 @@ package struct V2Error: Error, Equatable {
     package init(_ reason: Unavailable) {
         let cause =
             switch reason {
-            case .timedOut: "etcdserver: request timed out"
-            case .timedOutLeaderLost: "etcdserver: request timed out, possibly due to previous leader failure"
-            case .timedOutConnectionLost: "etcdserver: request timed out, possibly due to connection lost"
-            case .noLeader: "etcdserver: no leader"
-            case .stopped: "etcdserver: server stopped"
             case .diskFull: "etcdserver: no space left on the disk of this member; writes are rejected until space is freed"
             case .filesLocked:
                 "etcdserver: another program has locked the files of this member; writes are rejected until the lock is released"
             case .filesRemoved:
                 "etcdserver: the files of this member were removed; writes are rejected because they would be lost"
-            case .diskHangs, .lagging, .unheard: V3Error(reason).message
+            case .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskHangs, .lagging, .unheard,
+                .overloaded, .failed:
+                V3Error(reason).message
             case .servedByOthers: "etcdserver: this member is out of service; use another member"
             case .corrupt: "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"
-            case .overloaded: "etcdserver: too many requests"
-            case .failed(let reason): "etcdserver: \(reason)"
             }
         self.init(300, .internalServerError, "Raft Internal Error", cause: Array(cause.utf8))
     }

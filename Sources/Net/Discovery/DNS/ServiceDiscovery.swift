@@ -28,17 +28,13 @@ package enum ServiceDiscovery {
     }
 
     /// Neither the `-ssl` service nor the plain one has records.
-    package struct ServiceDiscoveryError: Error, Equatable, Sendable, CustomStringConvertible {
+    package struct ServiceDiscoveryError: Error, Sendable, CustomStringConvertible {
         /// The error for each of the two services.
         package let reasons: [(service: String, reason: String)]
 
         package init(reasons: [(service: String, reason: String)]) { self.reasons = reasons }
 
         package var description: String { "dns lookup errors: " + reasons.map(\.reason).joined(separator: " and ") }
-
-        package static func == (left: ServiceDiscoveryError, right: ServiceDiscoveryError) -> Bool {
-            left.reasons.elementsEqual(right.reasons) { $0 == $1 }
-        }
     }
 
     /// Looks up the targets of a service. Blocks its thread; see `DNSResolver`.

@@ -43,8 +43,7 @@ package final class ClientRouter: HTTPResponder {
         self.shared = shared
         self.configuration = configuration
         self.loop = loop
-        policy = BrowserPolicy(
-            origins: configuration.corsOrigins, hosts: configuration.isHostChecked ? configuration.hostWhitelist : [])
+        policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
         health = HealthProbe(configuration: configuration)
         readiness = ReadinessHandler(health: health)
         metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration, handlers: handlers)
@@ -181,12 +180,7 @@ package final class ClientRouter: HTTPResponder {
         }
     }
 
-    private static func reject(_ rejection: StartupQueue.Rejection, _ route: Route, on exchange: HTTPExchange) {
-        let reason: Unavailable =
-            switch rejection {
-            case .timedOut: .timedOut
-            case .inputClosed: .noLeader
-            }
+    private static func reject(_ reason: Unavailable, _ route: Route, on exchange: HTTPExchange) {
         let error = V2Error(reason)
         switch route {
         case .keys: break

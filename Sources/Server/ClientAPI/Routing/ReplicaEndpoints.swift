@@ -77,9 +77,9 @@ final class ReplicaEndpoints {
         case .machines: machines.respondWithClientURLs(on: exchange)
         case .leader: machines.respondWithLeader(on: exchange)
         case .members(let name): members.respond(to: request, name: name, on: exchange)
-        case .statsSelf: stats.respondWithSelfStats(on: exchange)
-        case .statsLeader: stats.respondWithLeaderStats(on: exchange)
-        case .statsStore: stats.respondWithStoreStats(on: exchange)
+        case .statsSelf: replica.refreshStatistics { [stats] in stats.respondWithSelfStats(on: exchange) }
+        case .statsLeader: replica.refreshStatistics { [stats] in stats.respondWithLeaderStats(on: exchange) }
+        case .statsStore: replica.refreshStatistics { [stats] in stats.respondWithStoreStats(on: exchange) }
         case .authEnable: auth.handleEnableRequest(request, by: user, on: exchange)
         case .authUsers: auth.listUsers(on: exchange, if: isStillAllowed)
         case .authRoles: auth.listRoles(on: exchange, if: isStillAllowed)

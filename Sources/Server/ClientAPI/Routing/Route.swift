@@ -80,39 +80,20 @@ enum Route {
     }
 
     func accepts(_ verb: HTTPVerb) -> Bool {
-        // As in the Prometheus client library, any method is accepted.
-        if case .metrics = self { return true }
-        // The invalid path is reported before the method.
-        if case .authInvalid = self { return true }
-        // A WebSocket handshake uses GET.
-        if case .v3 = self { return true }
         switch self {
-        case .inspect, .traffic, .forget, .upgrade: return verb == .post
-        default: break
-        }
-        switch verb {
-        case .options, .other: return false
-        case .get: if case .localLog = self { return false } else { return true }
-        case .head:
-            switch self {
-            case .keys, .machines: return true
-            default: return false
-            }
-        case .post:
-            switch self {
-            case .keys, .members: return true
-            default: return false
-            }
-        case .put:
-            switch self {
-            case .keys, .members, .authEnable, .authUser, .authRole, .localLog: return true
-            default: return false
-            }
-        case .delete:
-            switch self {
-            case .keys, .members, .authEnable, .authUser, .authRole: return true
-            default: return false
-            }
+        // As in the Prometheus client library, any method is accepted.
+        case .metrics: true
+        // The invalid path is reported before the method.
+        case .authInvalid: true
+        // A WebSocket handshake uses GET.
+        case .v3: true
+        case .keys: verb != .options && verb != .other
+        case .members: [.get, .post, .delete, .put].contains(verb)
+        case .machines: [.get, .head].contains(verb)
+        case .authEnable, .authUser, .authRole: [.get, .put, .delete].contains(verb)
+        case .localLog: verb == .put
+        case .inspect, .traffic, .forget, .upgrade: verb == .post
+        default: verb == .get
         }
     }
 }

@@ -1,22 +1,16 @@
 import HTTPTransport
 import NIOCore
+import ReplicaCore
 
 /// Queues requests that arrive before the member is ready. A request is dropped when its timeout, counted from arrival, expires
 /// or when its client disconnects, so that it cannot take effect after the client has given up. The limit on connections and
 /// the memory budget bound the queue, as they do for requests in service. Confined to the event loop.
 package final class StartupQueue {
-    /// The reason that a queued request is rejected.
-    package enum Rejection {
-        case timedOut
-        /// The client has half-closed the connection and may still read the response.
-        case inputClosed
-    }
-
     private struct Entry {
         let request: HTTPRequest
         let exchange: HTTPExchange
         let timer: Scheduled<Void>
-        let reject: (Rejection) -> Void
+        let reject: (Unavailable) -> Void
     }
 
     private let loop: any EventLoop
@@ -29,7 +23,7 @@ package final class StartupQueue {
         timeout = .milliseconds(Int64(timeoutMilliseconds))
     }
 
-    package func enqueue(_ request: HTTPRequest, on exchange: HTTPExchange, reject: @escaping (Rejection) -> Void) {
+    package func enqueue(_ request: HTTPRequest, on exchange: HTTPExchange, reject: @escaping (Unavailable) -> Void) {
         lastID += 1
         let id = lastID
         let queue = NIOLoopBound(self, eventLoop: loop)
@@ -38,7 +32,8 @@ package final class StartupQueue {
         }
         entries[id] = Entry(request: request, exchange: exchange, timer: timer, reject: reject)
         exchange.onClose { [weak self] in _ = self?.removeEntry(id) }
-        exchange.onInputClosed { [weak self] in self?.removeEntry(id)?.reject(.inputClosed) }
+        // A client that has half-closed the connection may still read the response.
+        exchange.onInputClosed { [weak self] in self?.removeEntry(id)?.reject(.noLeader) }
     }
 
     /// Dispatches the queued requests to `responder` in arrival order.

@@ -1,7 +1,7 @@
 import ClientAPI
-import Glibc
 import HTTPTransport
 import ReplicaCore
+import ReplicaRuntime
 
 /// Responds with 503 on the peer port until a joining member knows its ID, so that callers do not wait for it.
 final class BootstrapHandler: HTTPResponder {
@@ -13,10 +13,7 @@ extension PeerHandler {
     convenience init(_ bootstrap: BootstrapCluster, configuration: ClientAPIConfiguration) {
         let members = bootstrap.members.map { MemberRecord(id: $0.id, name: $0.name, peerURLs: $0.peerURLs, clientURLs: []) }
         self.init(configuration: configuration) {
-            var time = timespec()
-            clock_gettime(CLOCK_REALTIME, &time)
-            let now = Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
-            return PeerPortInfo(clusterID: bootstrap.clusterID, clusterVersion: "", members: members, now: now)
+            PeerPortInfo(clusterID: bootstrap.clusterID, clusterVersion: "", members: members, now: WallClock.systemTime)
         }
     }
 }

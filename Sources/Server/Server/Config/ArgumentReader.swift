@@ -9,7 +9,7 @@ struct ArgumentReader {
     /// - Parameter arguments: The command line without the program name.
     /// - Throws: `.usage` for a syntax error, `.verification` for a positional argument.
     init(_ arguments: [String]) throws(StartupError) {
-        if arguments.first == "grpc-proxy" { throw .unsupported("'grpc-proxy'") }
+        if arguments.first == "grpc-proxy" { throw .verification("'grpc-proxy' is not supported by this version of etclite") }
         var scanner = FlagScanner(arguments)
         do throws(FlagError) { try readFlags(from: &scanner) } catch { throw .usage(error.text) }
         if !isHelpRequested, let word = scanner.rest.first {

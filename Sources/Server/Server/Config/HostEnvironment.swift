@@ -1,7 +1,8 @@
 import Glibc
 import HTTPTransport
+import StorageFiles
 
-/// The file system, network and clock queries that startup makes. Tests substitute in-memory versions.
+/// The file system and network queries that startup makes. Tests substitute in-memory versions.
 package struct HostEnvironment: Sendable {
     package enum FileReadResult: Equatable, Sendable {
         case text(String)
@@ -26,26 +27,24 @@ package struct HostEnvironment: Sendable {
     /// The address at which other hosts most likely reach this one; nil without a network.
     package var defaultAddress: @Sendable () -> String?
     package var fileDescriptorLimit: @Sendable () -> UInt64
-    /// Wall clock: seconds and microseconds since 1970.
-    package var now: @Sendable () -> (seconds: Int64, microseconds: Int64)
 
     package static let live = HostEnvironment(
         readFile: System.readFile, list: System.list, mode: System.mode, resolve: System.resolve,
         isLocalAddress: System.isLocalAddress, defaultAddress: System.defaultAddress,
-        fileDescriptorLimit: System.fileDescriptorLimit, now: System.now)
+        fileDescriptorLimit: System.fileDescriptorLimit)
 }
 
 private enum System {
     @Sendable static func readFile(_ path: String) -> HostEnvironment.FileReadResult {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return .failed(reason(errno)) }
+        guard descriptor >= 0 else { return .failed(FileOperations.errorText(errno)) }
         defer { close(descriptor) }
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 64 << 10)
         while true {
             let count = read(descriptor, &chunk, chunk.count)
             if count < 0, errno == EINTR { continue }
-            guard count >= 0 else { return .failed(reason(errno)) }
+            guard count >= 0 else { return .failed(FileOperations.errorText(errno)) }
             if count == 0 { break }
             bytes.append(contentsOf: chunk.prefix(count))
             guard bytes.count <= ConfigFile.maxBytes else { return .failed("larger than 1 MiB") }
@@ -75,7 +74,7 @@ private enum System {
 
     @Sendable static func list(_ directory: String) -> HostEnvironment.DirectoryListing {
         guard let stream = opendir(directory) else {
-            return errno == ENOENT ? .missing : .failed(reason(errno))
+            return errno == ENOENT ? .missing : .failed(FileOperations.errorText(errno))
         }
         defer { closedir(stream) }
         var names: [String] = []
@@ -120,12 +119,6 @@ private enum System {
         return getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 ? UInt64(limit.rlim_cur) : .max
     }
 
-    @Sendable static func now() -> (seconds: Int64, microseconds: Int64) {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return (Int64(time.tv_sec), Int64(time.tv_nsec) / 1000)
-    }
-
     private static func withSocket<Value>(
         to address: String, port: String, _ body: (Int32, addrinfo) -> Value
     ) -> Value? {
@@ -147,10 +140,5 @@ private enum System {
             return nil
         }
         return text.withUnsafeBufferPointer { buffer in buffer.baseAddress.map { String(cString: $0) } }
-    }
-
-    private static func reason(_ code: Int32) -> String {
-        let text = String(cString: strerror(code))
-        return text.prefix(1).lowercased() + text.dropFirst()
     }
 }

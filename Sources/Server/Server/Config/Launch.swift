@@ -184,12 +184,8 @@ private struct LaunchAttempt {
     }
 
     private func lines(_ notices: [StartupLogEvent]) -> String {
-        let time = hostEnvironment.now()
-        return notices.map { notice in
-            let line = format.bytes(
-                level: notice.level, label: notice.label, ZapEntry(notice.text),
-                time: time.seconds * 1_000_000_000 + time.microseconds * 1000)
-            return String(decoding: line, as: UTF8.self)
+        notices.map { notice in
+            String(decoding: format.bytes(level: notice.level, label: notice.label, ZapEntry(notice.text)), as: UTF8.self)
         }.joined()
     }
 }

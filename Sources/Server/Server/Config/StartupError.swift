@@ -22,8 +22,4 @@ package enum StartupError: Error, Equatable, Sendable {
         case .usage(let text), .verification(let text, _), .plain(let text), .fatal(let text): text
         }
     }
-
-    static func unsupported(_ feature: String) -> StartupError {
-        .verification("\(feature) is not supported by this version of etclite")
-    }
 }

@@ -8,8 +8,6 @@ struct ProxyClusterFile: Sendable {
 
     var path: String { directory + "/cluster" }
 
-    private static let maxBytes = 1 << 20
-
     private struct Content: Codable {
         // swift-format-ignore: AlwaysUseLowerCamelCase
         let PeerURLs: [String]

@@ -33,8 +33,6 @@ final class ServerLifecycle: @unchecked Sendable {
     let configuration: ServerConfiguration
     private let environment: [String: String]
     private let isReady = Atomic<Bool>(false)
-    /// Components that cache file contents register a reload hook here.
-    private var reloader = Reloader()
     private let embed = Logger(label: "embed")
     private var lifecycleLog: LifecycleLog { LifecycleLog(configuration) }
     private let loopTurns = LoopTurns()
@@ -84,7 +82,6 @@ final class ServerLifecycle: @unchecked Sendable {
             self.certificates = certificates
             let handlers = try bindAll(certificates)
             certificates.startPolling()
-            reloader.hooks.append { certificates.reload() }
             if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
             let imported = try configuration.openImport(in: directory).map { files in
                 ImportElection(
@@ -438,17 +435,24 @@ final class ServerLifecycle: @unchecked Sendable {
         return api
     }
 
-    /// Handles SIGHUP on the main thread.
+    /// Handles SIGHUP on the otherwise idle main thread, so it may block on files.
     ///
-    /// - Parameter read: See `Reloader.run`.
+    /// - Parameter read: Reads the current configuration. Logs the error and returns nil if that fails.
     func reload(_ read: () -> ServerConfiguration?) {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
         // For `Type=notify-reload` (sd_notify(3)); other types ignore it. A server that is still starting must not report READY
         // after a reload.
         let isReady = isReady.load(ordering: .relaxed)
-        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1000)") }
-        reloader.run(read)
+        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(WallClock.monotonic / 1000)") }
+        let log = Logger(label: "etcdmain")
+        log.notice("received hangup signal, reloading...")
+        // Lines logged so far belong in the old file.
+        ProcessLog.flush()
+        for problem in ProcessLog.reopen() { log.error("cannot reopen the log, continuing in the old file: \(problem)") }
+        if let level = read()?.logLevel.loggerLevel, level != LogThreshold.current {
+            LogThreshold.current = level
+            log.notice("log level = \(level)")
+        }
+        certificates?.reload()
         if isReady { notifySystemd("READY=1") }
     }
 

@@ -5,9 +5,9 @@ import NIOCore
 /// event loop sends them, so that a stalled loop is detected.
 enum Watchdog {
     /// The watchdog timeout in microseconds; nil if the watchdog is not enabled for this process.
-    static func microseconds(_ environment: [String: String], pid: pid_t = getpid()) -> Int64? {
+    static func microseconds(_ environment: [String: String]) -> Int64? {
         guard let text = environment["WATCHDOG_USEC"], let number = Int64(text), number > 0 else { return nil }
-        if let other = environment["WATCHDOG_PID"], other != String(pid) { return nil }
+        if let other = environment["WATCHDOG_PID"], other != String(getpid()) { return nil }
         return number
     }
 

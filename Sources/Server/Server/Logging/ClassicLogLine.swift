@@ -19,18 +19,10 @@ package enum ClassicLogLine {
         var time = time_t(seconds)
         var fields = tm()
         localtime_r(&time, &fields)
-        var line: [UInt8] = []
-        line.reserveCapacity(40 + label.utf8.count + min(text.utf8.count, maxTextBytes))
-        append(Int64(fields.tm_year) + 1900, width: 4, to: &line)
-        for (separator, value) in [
-            ("-", fields.tm_mon + 1), ("-", fields.tm_mday), (" ", fields.tm_hour), (":", fields.tm_min),
-            (":", fields.tm_sec),
-        ] {
-            line.append(contentsOf: separator.utf8)
-            append(Int64(value), width: 2, to: &line)
-        }
-        line.append(UInt8(ascii: "."))
-        append(microseconds, width: 6, to: &line)
+        var date = [CChar](repeating: 0, count: 64)
+        let length = strftime(&date, date.count, "%Y-%m-%d %H:%M:%S.", &fields)
+        var line = date.prefix(length).map(UInt8.init(truncatingIfNeeded:))
+        line.append(contentsOf: String(1_000_000 + microseconds).utf8.suffix(6))
         line.append(contentsOf: [UInt8(ascii: " "), letter(level)])
         line.append(contentsOf: " | ".utf8)
         append(label, to: &line)
@@ -50,12 +42,6 @@ package enum ClassicLogLine {
         case .error: UInt8(ascii: "E")
         case .critical: UInt8(ascii: "C")
         }
-    }
-
-    private static func append(_ value: Int64, width: Int, to line: inout [UInt8]) {
-        let digits = String(value)
-        for _ in digits.utf8.count..<max(width, digits.utf8.count) { line.append(UInt8(ascii: "0")) }
-        line.append(contentsOf: digits.utf8)
     }
 
     /// Appends the text, truncated and with its control characters escaped.

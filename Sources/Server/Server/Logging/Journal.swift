@@ -4,21 +4,7 @@ import Logging
 /// The native protocol of systemd's journal (https://systemd.io/JOURNAL_NATIVE_PROTOCOL): one datagram for each log line.
 enum Journal {
     /// - Returns: A socket to which each `write` sends one datagram; nil if there is no journal.
-    static func connect(path: String = "/run/systemd/journal/socket") -> Int32? {
-        var address = sockaddr_un()
-        address.sun_family = sa_family_t(AF_UNIX)
-        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8.prefix($0.count - 1)) }
-        let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        guard descriptor >= 0 else { return nil }
-        let result = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                Glibc.connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-            }
-        }
-        if result == 0 { return descriptor }
-        close(descriptor)
-        return nil
-    }
+    static func connect(path: String = "/run/systemd/journal/socket") -> Int32? { SystemNotification.connect(to: path) }
 
     /// - Parameter line: Its only newline is the last byte.
     static func datagram(_ line: [UInt8], level: Logger.Level) -> [UInt8] {

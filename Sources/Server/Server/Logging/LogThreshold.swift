@@ -27,12 +27,7 @@ package enum LogThreshold {
         default: return false
         }
         current = level
-        Logger(label: "etcdserver/api/etcdhttp").notice("globalLogLevel set to \"\(level.capnslogName)\"")
+        Logger(label: "etcdserver/api/etcdhttp").notice("globalLogLevel set to \"\(level.rawValue.uppercased())\"")
         return true
     }
-}
-
-extension Logger.Level {
-    /// The level's name in etcd 3.4.
-    fileprivate var capnslogName: String { rawValue.uppercased() }
 }

@@ -11,12 +11,7 @@ struct PeerLog {
     private let logger = Logger(label: "rafthttp")
 
     func write(_ event: PeerLogEvent) {
-        let level: Logger.Level =
-            switch event.severity {
-            case .info: .info
-            case .warning: .warning
-            case .error: .error
-            }
+        let level = event.severity
         func write(_ message: String, _ fields: KeyValuePairs<String, any ZapValue>, isAwaited: Bool = false) {
             logger.log(level, ZapEntry(message, fields), classic: event.text, isAwaited: isAwaited)
         }
