@@ -303,16 +303,16 @@ package final class V3Services {
         }
     }
 
-    /// Registers a unary method whose request is a SwiftProtobuf message.
+    /// Registers a unary method whose request is a SwiftProtobuf message. `serve` either throws or calls its completion.
     func add<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
         _ name: String, _ paths: [String], _ rule: AccessRule, _ responseType: Response.Type, of package: String = "etcdserverpb",
-        _ serve: @escaping (Request, V3Caller, @escaping UnaryCompletion) -> Void
+        _ serve: @escaping (Request, V3Caller, @escaping UnaryCompletion) throws(V3Error) -> Void
     ) {
         add(
             name, paths, rule, .of(Request.self, responseType),
             .unary { message, caller, completion in
                 do throws(V3Error) {
-                    serve(try Request(decoding: message), caller, completion)
+                    try serve(Request(decoding: message), caller, completion)
                 } catch {
                     completion(.failure(error))
                 }

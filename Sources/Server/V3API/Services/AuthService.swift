@@ -11,6 +11,8 @@ import ReplicaCore
 final class AuthService {
     private let context: ServiceContext
     private var authorizer: V3Authorizer { context.authorizer }
+    /// Up to date in a method whose access rule has made this member catch up.
+    private var access: V3AuthStore { authorizer.backend.v3AuthStore }
 
     /// The rule of every method that changes or lists users and roles.
     static let accessRule = AccessRule.rootOf(.v3, .linearizable)
@@ -33,7 +35,6 @@ final class AuthService {
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         caller.catchUp(context.kv, withdrawingFrom: context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }
-            let access = authorizer.backend.v3AuthStore
             var status = Etcdserverpb_AuthStatusResponse()
             (status.enabled, status.authRevision) = (access.isEnabled, access.revision)
             completion(.success(status.encoded(context.header)))
@@ -103,16 +104,12 @@ final class AuthService {
 
     func changePassword(
         _ request: Etcdserverpb_AuthUserChangePasswordRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
-    ) {
+    ) throws(V3Error) {
         let name = AuthName(request.name.utf8)
         guard request.password.isEmpty, !request.hashedPassword.isEmpty else {
             return hash(request.password, caller, completion) { .changePassword($0, of: name) }
         }
-        do throws(V3Error) {
-            change(.changePassword(try storedForm(ofHash: request.hashedPassword), of: name), caller, completion)
-        } catch {
-            completion(.failure(error))
-        }
+        change(.changePassword(try storedForm(ofHash: request.hashedPassword), of: name), caller, completion)
     }
 
     /// Decodes a hash that a client supplied. As in etcd, anything but bcrypt matches no password, and UserAdd ignores the field.
@@ -149,23 +146,21 @@ final class AuthService {
     }
 
     /// Any user may read their own account.
-    func getUser(_ request: Etcdserverpb_AuthUserGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func getUser(_ request: Etcdserverpb_AuthUserGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+        throws(V3Error)
+    {
         let name = AuthName(request.name.utf8)
-        readAuthStore(completion) { (access) throws(V3Error) in
-            if !access.isRoot(caller.identity?.user), caller.identity?.user != name { throw .permissionDenied }
-            guard let user = access.user(name) else { throw .userNotFound }
-            var response = Etcdserverpb_AuthUserGetResponse()
-            response.roles = user.roles.map(\.text)
-            return response.encoded(self.context.header)
-        }
+        if !access.isRoot(caller.identity?.user), caller.identity?.user != name { throw .permissionDenied }
+        guard let user = access.user(name) else { throw .userNotFound }
+        var response = Etcdserverpb_AuthUserGetResponse()
+        response.roles = user.roles.map(\.text)
+        completion(.success(response.encoded(context.header)))
     }
 
     func listUsers(_ request: Etcdserverpb_AuthUserListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        readAuthStore(completion) { (access) throws(V3Error) in
-            var response = Etcdserverpb_AuthUserListResponse()
-            response.users = access.users.map(\.name.text)
-            return response.encoded(self.context.header)
-        }
+        var response = Etcdserverpb_AuthUserListResponse()
+        response.users = access.users.map(\.name.text)
+        completion(.success(response.encoded(context.header)))
     }
 
     func grantRole(_ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
@@ -190,33 +185,31 @@ final class AuthService {
     }
 
     /// Any user may read their own roles.
-    func getRole(_ request: Etcdserverpb_AuthRoleGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func getRole(_ request: Etcdserverpb_AuthRoleGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+        throws(V3Error)
+    {
         let name = AuthName(request.role.utf8)
-        readAuthStore(completion) { (access) throws(V3Error) in
-            if !access.isRoot(caller.identity?.user),
-                caller.identity.flatMap({ access.user($0.user) })?.roles.contains(name) != true
-            {
-                throw .permissionDenied
-            }
-            guard let role = access.role(name) else { throw .roleNotFound }
-            var response = Etcdserverpb_AuthRoleGetResponse()
-            response.perm = role.grants.map { grant in
-                var permission = Authpb_Permission()
-                permission.permType = Authpb_Permission.TypeEnum(rawValue: Int(grant.kind.rawValue)) ?? .read
-                permission.key = Data(grant.range.start)
-                permission.rangeEnd = Data(grant.range.rangeEnd)
-                return permission
-            }
-            return response.encoded(self.context.header)
+        if !access.isRoot(caller.identity?.user),
+            caller.identity.flatMap({ access.user($0.user) })?.roles.contains(name) != true
+        {
+            throw .permissionDenied
         }
+        guard let role = access.role(name) else { throw .roleNotFound }
+        var response = Etcdserverpb_AuthRoleGetResponse()
+        response.perm = role.grants.map { grant in
+            var permission = Authpb_Permission()
+            permission.permType = Authpb_Permission.TypeEnum(rawValue: Int(grant.kind.rawValue)) ?? .read
+            permission.key = Data(grant.range.start)
+            permission.rangeEnd = Data(grant.range.rangeEnd)
+            return permission
+        }
+        completion(.success(response.encoded(context.header)))
     }
 
     func listRoles(_ request: Etcdserverpb_AuthRoleListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        readAuthStore(completion) { (access) throws(V3Error) in
-            var response = Etcdserverpb_AuthRoleListResponse()
-            response.roles = access.roles.map(\.name.text)
-            return response.encoded(self.context.header)
-        }
+        var response = Etcdserverpb_AuthRoleListResponse()
+        response.roles = access.roles.map(\.name.text)
+        completion(.success(response.encoded(context.header)))
     }
 
     func grantRange(
@@ -246,15 +239,6 @@ final class AuthService {
             case .denied: completion(.failure(.permissionDenied))
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }
-        }
-    }
-
-    /// Reads users and roles. The method's access rule has already made this member catch up.
-    private func readAuthStore(_ completion: UnaryCompletion, _ body: (V3AuthStore) throws(V3Error) -> ByteBuffer) {
-        do throws(V3Error) {
-            completion(.success(try body(authorizer.backend.v3AuthStore)))
-        } catch {
-            completion(.failure(error))
         }
     }
 }

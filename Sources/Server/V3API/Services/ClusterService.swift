@@ -18,20 +18,18 @@ final class ClusterService {
         context.withdraw(token, onCancelOf: caller)
     }
 
-    func add(_ request: Etcdserverpb_MemberAddRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            let urls = try Self.validatePeerURLs(request.peerUrls)
-            let handleResult = { [self] (result: MemberChangeResult) in
-                guard case .done(let member?) = result else { return completion(makeResponse(result)) }
-                completion(.success(memberListResponse(with: member)))
-            }
-            if request.isLearner {
-                context.cluster.addLearner(peerURLs: urls, completion: handleResult)
-            } else {
-                context.replica.change(.add(peerURLs: urls, isStarting: false), completion: handleResult)
-            }
-        } catch {
-            completion(.failure(error))
+    func add(_ request: Etcdserverpb_MemberAddRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+        throws(V3Error)
+    {
+        let urls = try Self.validatePeerURLs(request.peerUrls)
+        let handleResult = { [self] (result: MemberChangeResult) in
+            guard case .done(let member?) = result else { return completion(makeResponse(result)) }
+            completion(.success(memberListResponse(with: member)))
+        }
+        if request.isLearner {
+            context.cluster.addLearner(peerURLs: urls, completion: handleResult)
+        } else {
+            context.replica.change(.add(peerURLs: urls, isStarting: false), completion: handleResult)
         }
     }
 
@@ -39,16 +37,14 @@ final class ClusterService {
         change(.remove(request.id), request.id, caller, completion)
     }
 
-    func update(_ request: Etcdserverpb_MemberUpdateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            let urls: [String]
-            do throws(V3Error) { urls = try Self.validatePeerURLs(request.peerUrls) } catch {
-                throw context.replica.members.contains { $0.id == request.id } ? error : .memberNotFound
-            }
-            change(.update(request.id, peerURLs: urls), request.id, caller, completion)
-        } catch {
-            completion(.failure(error))
+    func update(_ request: Etcdserverpb_MemberUpdateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+        throws(V3Error)
+    {
+        let urls: [String]
+        do throws(V3Error) { urls = try Self.validatePeerURLs(request.peerUrls) } catch {
+            throw context.replica.members.contains { $0.id == request.id } ? error : .memberNotFound
         }
+        change(.update(request.id, peerURLs: urls), request.id, caller, completion)
     }
 
     func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
@@ -99,10 +95,10 @@ final class ClusterService {
 
     /// Every response of this service is the member list, preceded by the added member if there is one.
     private func memberListResponse(with added: MemberRecord? = nil) -> ByteBuffer {
-        var message = Etcdserverpb_MemberAddResponse()
-        if let added { message.member = Etcdserverpb_Member(added) }
         let all = context.replica.members.sorted { $0.id < $1.id }.map(Etcdserverpb_Member.init)
-        if added != nil {
+        if let added {
+            var message = Etcdserverpb_MemberAddResponse()
+            message.member = Etcdserverpb_Member(added)
             message.members = all
             return message.encoded(context.header(nil))
         }

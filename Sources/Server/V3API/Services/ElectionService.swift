@@ -1,5 +1,6 @@
 import APICommon
 import EtcdProto
+import FoundationEssentials
 import MVCC
 import NIOCore
 import ReplicaRuntime
@@ -41,9 +42,13 @@ final class ElectionService {
                     if let error { return completion(.failure(error)) }
                     concurrency.confirmOwnership(of: claim, otherwise: Self.notLeader, caller) {
                         [context] result in
+                        var response = V3electionpb_CampaignResponse()
+                        response.leader.name = Data(name)
+                        response.leader.key = Data(claim.key)
+                        response.leader.rev = claim.created
+                        response.leader.lease = lease
                         // As in etcd, the header has the revision at which the campaign started.
-                        let header = context.header(claim.revision)
-                        completion(result.map { _ in .leadership(name, claim.key, created: claim.created, lease: lease, header) })
+                        completion(result.map { _ in response.encoded(context.header(claim.revision)) })
                     }
                 }
             }
@@ -189,21 +194,6 @@ final class ObserveCall: RequestStream {
 }
 
 extension ByteBuffer {
-    /// Encodes a `CampaignResponse`, with the leader key that proves leadership.
-    fileprivate static func leadership(_ name: [UInt8], _ key: [UInt8], created: Int64, lease: Int64, _ header: V3Header)
-        -> ByteBuffer
-    {
-        var leader = ByteBuffer()
-        leader.writeField(1, name)
-        leader.writeField(2, key)
-        leader.writeField(3, created)
-        leader.writeField(4, lease)
-        var buffer = ByteBuffer(header: header)
-        buffer.writeMessageHead(2, bytes: leader.readableBytes)
-        buffer.writeImmutableBuffer(leader)
-        return buffer
-    }
-
     fileprivate static func leader(_ state: KeyValue, _ header: V3Header) -> ByteBuffer {
         var buffer = ByteBuffer(header: header)
         buffer.writeKeyValue(2, state)
