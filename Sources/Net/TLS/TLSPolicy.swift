@@ -47,6 +47,16 @@ package final class TLSPolicy: Sendable {
     /// Uses the system's trust store and presents no certificate.
     package static let system = TLSPolicy()
 
+    /// The policy of a program that only dials: `system`, unless there are settings.
+    package static func forClient(_ settings: TLSSettings) throws(TLSError) -> TLSPolicy {
+        guard (settings.certificateFile == nil) == (settings.keyFile == nil) else {
+            throw TLSError(
+                "KeyFile and CertFile must both be present[key: \(settings.keyFile ?? ""), cert: \(settings.certificateFile ?? "")]"
+            )
+        }
+        return settings == TLSSettings() ? .system : try TLSPolicy(settings)
+    }
+
     private init() {
         settings = TLSSettings()
         files = Mutex(nil)

@@ -1,5 +1,6 @@
 import Discovery
 import HTTPTransport
+import NIOPosix
 import TLS
 
 /// The environment of a command. Tests substitute their own.
@@ -19,6 +20,23 @@ struct ControlContext: Sendable {
     /// thread.
     var findTargets: @Sendable (_ domain: String, _ name: String) throws -> [ServiceDiscovery.Target] = {
         try ServiceDiscovery.targets("etcd-client", suffix: $1, domain: $0)
+    }
+
+    /// Returns the endpoints in the domain's SRV records, and reports the insecure ones that it drops.
+    ///
+    /// - Parameter errorPrefix: Precedes the message of a failed lookup.
+    func discoverEndpoints(in domain: String?, name: String = "", allowInsecure: Bool, errorPrefix: String = "") async throws
+        -> [String]
+    {
+        guard let domain else { return [] }
+        do {
+            let found = try await NIOThreadPool.singleton.runIfActive { try findTargets(domain, name) }
+            let (accepted, ignored) = ServiceDiscovery.secure(found, allowInsecure: allowInsecure)
+            for line in ignored { console.errorLine(line) }
+            return accepted.map(\.url)
+        } catch let error as ServiceDiscovery.ServiceDiscoveryError {
+            throw CommandError(lines: errorPrefix + error.description)
+        }
     }
 
     /// Returns a context whose HTTP client uses these trust roots and client certificate.

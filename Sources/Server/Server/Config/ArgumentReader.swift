@@ -1,4 +1,5 @@
 import GoCompat
+import Manual
 
 /// Parses the command line by the rules of Go's flag package.
 struct ArgumentReader {
@@ -52,24 +53,8 @@ struct ArgumentReader {
 enum FlagSuggestions {
     static func hint(for name: String) -> String {
         guard name.count > 3 else { return "" }
-        let candidates = OptionTable.all.map { ($0.name, distance($0.name, OptionTable.withoutPrefix(name))) }
+        let candidates = OptionTable.all.map { ($0.name, Spelling.distance($0.name, OptionTable.withoutPrefix(name))) }
         guard let best = candidates.min(by: { $0.1 < $1.1 }), best.1 <= 2 else { return "" }
         return "\ndid you mean --\(best.0)?"
-    }
-
-    /// The Levenshtein distance, or `Int.max` if the lengths differ by more than 2, so that very long names cost no time.
-    private static func distance(_ left: String, _ right: String) -> Int {
-        let (left, right) = (Array(left), Array(right))
-        guard abs(left.count - right.count) <= 2 else { return .max }
-        var previous = Array(0...right.count)
-        for (row, one) in left.enumerated() {
-            var current = [row + 1]
-            for (column, other) in right.enumerated() {
-                let replaced = previous[column] + (one == other ? 0 : 1)
-                current.append(min(replaced, previous[column + 1] + 1, current[column] + 1))
-            }
-            previous = current
-        }
-        return previous[right.count]
     }
 }

@@ -26,12 +26,9 @@ enum GatewayProgram {
             let next = NextStep("For the flags and their meaning", run: "etclite gateway start --help")
             do {
                 try serve(options, environment)
-            } catch let failure as StartupError {
-                ProcessLog.flush()
-                if case .plain(let text) = failure { FileOutput.write(next.appended(to: text) + "\n", to: STDERR_FILENO) }
             } catch {
                 ProcessLog.flush()
-                FileOutput.write(next.appended(to: "\(error)") + "\n", to: STDERR_FILENO)
+                FileOutput.write(next.appended(to: (error as? StartupError)?.reason ?? "\(error)") + "\n", to: STDERR_FILENO)
             }
             exit(1)
         }
@@ -94,13 +91,7 @@ enum GatewayProgram {
     {
         var settings = TLSSettings()
         if !options.trustedCAFile.isEmpty { settings.trustedCAFile = options.trustedCAFile }
-        let policy: TLSPolicy
-        do throws(TLSError) {
-            policy = settings.isEmpty ? .system : try TLSPolicy(settings)
-        } catch {
-            throw StartupError.plain(error.description)
-        }
-        let http = HTTPClient(eventLoop: loop, tls: policy)
+        let http = HTTPClient(eventLoop: loop, tls: try .forClient(settings))
         return try urls.filter { text in
             let url = try HTTPURL(parsing: text)
             guard url.isEncrypted else { return true }
@@ -116,18 +107,12 @@ enum GatewayProgram {
         }
     }
 
-    /// - Throws: `.plain` with etcd's message.
-    private static func discoverEndpoints(_ options: GatewayOptions) throws(StartupError) -> [String] {
-        let found: [ServiceDiscovery.Target]
-        do throws(ServiceDiscovery.ServiceDiscoveryError) {
-            found = try ServiceDiscovery.targets(
-                "etcd-client", suffix: options.discoveryServiceName, domain: options.discoveryDomain)
-        } catch {
-            throw .plain(error.description)
-        }
+    private static func discoverEndpoints(_ options: GatewayOptions) throws -> [String] {
+        let found = try ServiceDiscovery.targets(
+            "etcd-client", suffix: options.discoveryServiceName, domain: options.discoveryDomain)
         let (accepted, ignored) = ServiceDiscovery.secure(found, allowInsecure: options.isInsecureDiscoveryAllowed)
         for line in ignored { FileOutput.write(line + "\n", to: STDERR_FILENO) }
-        guard !accepted.isEmpty else { throw .plain("no endpoints found") }
+        guard !accepted.isEmpty else { throw StartupError.plain("no endpoints found") }
         return accepted.map(\.url)
     }
 }

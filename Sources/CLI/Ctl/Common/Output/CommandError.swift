@@ -27,7 +27,7 @@ package struct CommandError: Error, Equatable {
     }
 
     /// The same format for a failed request, followed by the list of attempts if every endpoint was tried.
-    init(_ failure: ClusterError, status: Int32) {
-        self.init(text: "Error:  \(failure.description)\n" + (failure.detail.map { $0 + "\n" } ?? ""), status: status)
+    init(_ failure: any Error, status: Int32 = serverError) {
+        self.init(text: "Error:  \(failure)\n" + ((failure as? ClusterError)?.detail.map { $0 + "\n" } ?? ""), status: status)
     }
 }

@@ -75,18 +75,13 @@ extension ClusterClient {
         -> HTTPClientResponse
     {
         let response = try await response(to: request, before: deadline)
-        guard response.status / 100 == 2 else {
-            throw Self.errorMessage(in: response).map { UnexpectedResponse.serverMessage($0) }
-                ?? .unexpectedStatus(response.status)
-        }
+        guard response.status / 100 == 2 else { throw Self.rejection(in: response) }
         return response
     }
 
     mutating func sendAuthRequest<Value: Decodable>(
         _ type: Value.Type, _ request: ClusterRequest, before deadline: ContinuousClock.Instant?
     ) async throws -> Value {
-        let response = try await sendAuthRequest(request, before: deadline)
-        guard let value = try? CheckedJSON.decode(type, from: response.body) else { throw UnexpectedResponse.invalidJSON }
-        return value
+        try await sendAuthRequest(request, before: deadline).decoded(as: type)
     }
 }

@@ -1,7 +1,5 @@
-import Discovery
 import FoundationEssentials
 import HTTPTransport
-import NIOPosix
 
 extension Invocation {
     /// Returns a client whose endpoints are synced with the cluster's member list, unless `--no-sync` is set.
@@ -48,7 +46,8 @@ extension Invocation {
     }
 
     private func unsyncedClient() async throws -> ClusterClient {
-        var texts = try await discoveredEndpoints()
+        var texts = try await context.discoverEndpoints(
+            in: options.discoveryDomain, allowInsecure: options.isInsecureDiscoveryAllowed)
         if texts.isEmpty { texts = options.endpoints }
         let endpoints = try texts.filter { !$0.isEmpty }.map(Self.parse)
         guard !endpoints.isEmpty else {
@@ -57,22 +56,6 @@ extension Invocation {
         return ClusterClient(
             endpoints: endpoints, http: context.http, options: options, console: console,
             authorization: try authorization())
-    }
-
-    /// Returns the endpoints in the domain's SRV records. Insecure ones are dropped unless `--insecure-discovery` is set.
-    private func discoveredEndpoints() async throws -> [String] {
-        guard let domain = options.discoveryDomain else { return [] }
-        let find = context.findTargets
-        let found: [ServiceDiscovery.Target]
-        do {
-            // The DNS lookup blocks.
-            found = try await NIOThreadPool.singleton.runIfActive { try find(domain, "") }
-        } catch let error as ServiceDiscovery.ServiceDiscoveryError {
-            throw CommandError(lines: error.description)
-        }
-        let (accepted, ignored) = ServiceDiscovery.secure(found, allowInsecure: options.isInsecureDiscoveryAllowed)
-        for line in ignored { console.errorLine(line) }
-        return accepted.map(\.url)
     }
 
     /// Parses an endpoint. The scheme defaults to `http://`.

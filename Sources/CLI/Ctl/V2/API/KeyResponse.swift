@@ -1,4 +1,3 @@
-import FoundationEssentials
 import GoCompat
 import HTTPTransport
 
@@ -38,17 +37,12 @@ package struct KeyNode: Decodable, Equatable, Sendable {
 package struct KeyResponse: Equatable, Sendable {
     let action: String
     package let node: KeyNode
-    package let previous: KeyNode?
+    package var previous: KeyNode?
     /// The v2 index from the `X-Etcd-Index` header; 0 if the header is missing.
     let index: UInt64
+}
 
-    init(action: String, node: KeyNode, previous: KeyNode? = nil, index: UInt64) {
-        self.action = action
-        self.node = node
-        self.previous = previous
-        self.index = index
-    }
-
+extension KeyResponse {
     private struct SuccessBody: Decodable {
         let action: String
         let node: KeyNode
@@ -64,20 +58,22 @@ package struct KeyResponse: Equatable, Sendable {
 
     /// - Throws: `UnexpectedResponse`.
     package init(_ response: HTTPClientResponse) throws {
-        let body = Data(response.body)
         guard response.status == 200 || response.status == 201 else {
-            guard let errorBody = try? CheckedJSON.decode(V2ErrorBody.self, from: body) else {
-                throw UnexpectedResponse.invalidJSON
-            }
+            let errorBody = try response.decoded(as: V2ErrorBody.self)
             throw UnexpectedResponse.etcdError(
                 code: errorBody.errorCode, message: errorBody.message, cause: errorBody.cause ?? "",
                 index: errorBody.index ?? 0)
         }
-        guard !body.isEmpty else { throw UnexpectedResponse.emptyBody }
-        guard let success = try? CheckedJSON.decode(SuccessBody.self, from: body) else {
-            throw UnexpectedResponse.invalidJSON
-        }
+        guard !response.body.isEmpty else { throw UnexpectedResponse.emptyBody }
+        let success = try response.decoded(as: SuccessBody.self)
         let index = response.headers["X-Etcd-Index"].flatMap { UInt64($0) } ?? 0
         self.init(action: success.action, node: success.node, previous: success.prevNode, index: index)
+    }
+}
+
+extension HTTPClientResponse {
+    func decoded<Value: Decodable>(as type: Value.Type) throws(UnexpectedResponse) -> Value {
+        guard let value = try? CheckedJSON.decode(type, from: body) else { throw .invalidJSON }
+        return value
     }
 }

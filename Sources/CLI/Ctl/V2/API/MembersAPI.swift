@@ -40,10 +40,7 @@ extension ClusterClient {
     mutating func addMember(peerURLs: [String], before deadline: ContinuousClock.Instant?) async throws -> Member {
         let response = try await response(to: .addMember(peerURLs: peerURLs), before: deadline)
         guard response.status == 201 else { throw Self.rejection(in: response) }
-        guard let member = try? CheckedJSON.decode(Member.self, from: response.body) else {
-            throw UnexpectedResponse.invalidJSON
-        }
-        return member
+        return try response.decoded(as: Member.self)
     }
 
     /// Also succeeds if the member was already removed (410 Gone).
@@ -57,7 +54,7 @@ extension ClusterClient {
         guard response.status == 204 else { throw Self.rejection(in: response) }
     }
 
-    private static func rejection(in response: HTTPClientResponse) -> UnexpectedResponse {
+    static func rejection(in response: HTTPClientResponse) -> UnexpectedResponse {
         errorMessage(in: response).map { .serverMessage($0) } ?? .unexpectedStatus(response.status)
     }
 
@@ -81,9 +78,6 @@ extension ClusterClient {
         _ type: Value.Type, from response: HTTPClientResponse
     ) throws -> Value {
         guard response.status == 200 else { throw UnexpectedResponse.unexpectedStatus(response.status) }
-        guard let value = try? CheckedJSON.decode(type, from: response.body) else {
-            throw UnexpectedResponse.invalidJSON
-        }
-        return value
+        return try response.decoded(as: type)
     }
 }

@@ -78,18 +78,6 @@ package struct GlobalOptions: Sendable {
         tls.certificateFile = firstNonEmpty(flags.string("cert-file"), environment["ETCDCTL_CERT_FILE"])
         tls.keyFile = firstNonEmpty(flags.string("key-file"), environment["ETCDCTL_KEY_FILE"])
         tls.trustedCAFile = firstNonEmpty(flags.string("ca-file"), environment["ETCDCTL_CA_FILE"])
-        self.tls = try Self.policy(tls)
-    }
-
-    private static func policy(_ tls: TLSSettings) throws(CommandError) -> TLSPolicy {
-        guard (tls.certificateFile == nil) == (tls.keyFile == nil) else {
-            throw CommandError(
-                lines: "KeyFile and CertFile must both be present[key: \(tls.keyFile ?? ""), cert: \(tls.certificateFile ?? "")]")
-        }
-        do throws(TLSError) {
-            return tls.isEmpty ? .system : try TLSPolicy(tls)
-        } catch {
-            throw CommandError(lines: error.description)
-        }
+        do { self.tls = try .forClient(tls) } catch { throw CommandError(lines: error.description) }
     }
 }

@@ -17,6 +17,14 @@ extension Invocation {
         }
     }
 
+    func sendAuthRequest(_ request: ClusterRequest) async throws {
+        _ = try await withAuthClient { try await $0.sendAuthRequest(request, before: deadline) }
+    }
+
+    func sendAuthRequest<Value: Decodable>(_ type: Value.Type, _ request: ClusterRequest) async throws -> Value {
+        try await withAuthClient { try await $0.sendAuthRequest(type, request, before: deadline) }
+    }
+
     func singleArgument(orFailWith text: String) throws(CommandError) -> String {
         guard arguments.count == 1, let argument = arguments.first else { throw CommandError(lines: text) }
         return argument
@@ -31,9 +39,7 @@ enum AuthCommands {
 
     private static func set(_ invocation: Invocation, isEnabled: Bool) async throws {
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
-        _ = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(.enableAuth(isEnabled), before: invocation.deadline)
-        }
+        try await invocation.sendAuthRequest(.enableAuth(isEnabled))
         invocation.console.line("Authentication \(isEnabled ? "Enabled" : "Disabled")")
     }
 }
@@ -45,9 +51,7 @@ enum UserCommands {
     @Sendable static func list(_ invocation: Invocation) async throws {
         struct Users: Decodable { let users: [UserRecord]? }
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
-        let found = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(Users.self, .read(auth: "users"), before: invocation.deadline)
-        }
+        let found = try await invocation.sendAuthRequest(Users.self, .read(auth: "users"))
         for user in found.users ?? [] { invocation.console.line(SafeText.escaped(user.user.utf8)) }
     }
 
@@ -63,9 +67,7 @@ enum UserCommands {
 
     @Sendable static func get(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        let user = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(UserRecord.self, .read(auth: "users/\(name)"), before: invocation.deadline)
-        }
+        let user = try await invocation.sendAuthRequest(UserRecord.self, .read(auth: "users/\(name)"))
         invocation.console.safeLine("User: \(user.user)")
         // As in etcdctl, a space precedes each role.
         invocation.console.safeLine("Roles: \((user.roles ?? []).map { " " + $0.role }.joined())")
@@ -73,9 +75,7 @@ enum UserCommands {
 
     @Sendable static func remove(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        _ = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(.remove(auth: "users/\(name)"), before: invocation.deadline)
-        }
+        try await invocation.sendAuthRequest(.remove(auth: "users/\(name)"))
         invocation.console.safeLine("User \(name) removed")
     }
 
@@ -102,9 +102,7 @@ enum UserCommands {
     }
 
     private static func change(_ invocation: Invocation, _ change: UserChange) async throws {
-        _ = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(.change(auth: "users/\(change.user)", change), before: invocation.deadline)
-        }
+        try await invocation.sendAuthRequest(.change(auth: "users/\(change.user)", change))
     }
 
     private static func newPassword(_ invocation: Invocation) throws(CommandError) -> String {
@@ -149,9 +147,7 @@ enum RoleCommands {
 
     @Sendable static func get(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        let role = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"), before: invocation.deadline)
-        }
+        let role = try await invocation.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"))
         invocation.console.safeLine("Role: \(role.role)")
         for (title, patterns) in [("KV Read:", role.permissions?.kv.read), ("KV Write:", role.permissions?.kv.write)] {
             invocation.console.line(title)
@@ -161,9 +157,7 @@ enum RoleCommands {
 
     @Sendable static func remove(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        _ = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(.remove(auth: "roles/\(name)"), before: invocation.deadline)
-        }
+        try await invocation.sendAuthRequest(.remove(auth: "roles/\(name)"))
         invocation.console.safeLine("Role \(name) removed")
     }
 
@@ -189,9 +183,7 @@ enum RoleCommands {
         if !flags.bool("write") { permissions.kv.read = [path] }
         if !flags.bool("read") { permissions.kv.write = [path] }
         let change = make(name, permissions)
-        _ = try await invocation.withAuthClient { client in
-            try await client.sendAuthRequest(.change(auth: "roles/\(name)", change), before: invocation.deadline)
-        }
+        try await invocation.sendAuthRequest(.change(auth: "roles/\(name)", change))
         invocation.console.safeLine("Role \(name) updated")
     }
 }

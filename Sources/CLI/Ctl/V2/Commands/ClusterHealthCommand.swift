@@ -6,10 +6,6 @@ import HTTPTransport
 enum ClusterHealthCommand {
     private static let checkInterval = Duration.seconds(10)
 
-    private enum Health {
-        case healthy, unhealthy
-    }
-
     @Sendable static func run(_ invocation: Invocation) async throws {
         let isForever = invocation.flags.bool("forever")
         if isForever { invocation.context.exitOnInterrupt() }
@@ -40,10 +36,7 @@ enum ClusterHealthCommand {
             return try await client.members(before: nil)
         } catch {
             invocation.console.line("cluster may be unhealthy: failed to list members")
-            guard let failure = error as? ClusterError else {
-                throw CommandError(error: "\(error)", status: CommandError.serverError)
-            }
-            throw CommandError(failure, status: CommandError.serverError)
+            throw CommandError(error)
         }
     }
 
@@ -56,11 +49,11 @@ enum ClusterHealthCommand {
         }
         for url in member.clientURLs {
             do {
-                let health = try await health(at: url, invocation)
-                let word = health == .healthy ? "healthy" : "unhealthy"
-                let painted = console.style.paint("member \(member.id) is \(word)", health == .healthy ? .green : .red)
+                let isHealthy = try await reportsHealthy(at: url, invocation)
+                let word = isHealthy ? "healthy" : "unhealthy"
+                let painted = console.style.paint("member \(member.id) is \(word)", isHealthy ? .green : .red)
                 console.line("\(painted): got \(word) result from \(url)")
-                return health == .healthy
+                return isHealthy
             } catch {
                 console.line("failed to check the health of member \(member.id) on \(url): \(error)")
             }
@@ -71,26 +64,26 @@ enum ClusterHealthCommand {
     }
 
     /// Unlike etcdctl, uses a timeout, so that a member that accepts connections but never responds cannot hang the check.
-    private static func health(at url: String, _ invocation: Invocation) async throws -> Health {
+    private static func reportsHealthy(at url: String, _ invocation: Invocation) async throws -> Bool {
         let timeout = invocation.options.requestTimeout
         let deadlines = HTTPClientDeadlines(head: timeout > .zero ? timeout : nil)
         do {
             let response = try await invocation.context.http.response(
                 to: HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url + "/health"), deadlines: deadlines))
-            return try health(in: response.body)
+            return try reportsHealthy(in: response.body)
         } catch let error as HTTPClientError {
             throw HealthError(description: "Get \"\(url)/health\": \(error)")
         }
     }
 
     /// Parses `{"health":"true"}`. Older servers send a JSON Boolean instead of a string.
-    private static func health(in body: [UInt8]) throws -> Health {
+    private static func reportsHealthy(in body: [UInt8]) throws -> Bool {
         let data = Data(body)
         if let fields = try? CheckedJSON.decode([String: String].self, from: data) {
-            return fields["health"] == "true" ? .healthy : .unhealthy
+            return fields["health"] == "true"
         }
         if let fields = try? CheckedJSON.decode([String: Bool].self, from: data) {
-            return fields["health"] == true ? .healthy : .unhealthy
+            return fields["health"] == true
         }
         throw UnexpectedResponse.invalidJSON
     }

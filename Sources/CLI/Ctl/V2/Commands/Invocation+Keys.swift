@@ -36,10 +36,8 @@ extension Invocation {
         do {
             let deadline = request.isLongPoll ? nil : deadline
             return try KeyResponse(await client.response(to: request, before: deadline))
-        } catch let failure as ClusterError {
-            throw CommandError(failure, status: CommandError.serverError)
-        } catch let failure as UnexpectedResponse {
-            throw CommandError(error: failure.description, status: CommandError.serverError)
+        } catch {
+            throw CommandError(error)
         }
     }
 

@@ -66,10 +66,8 @@ enum WatchCommands {
             return try KeyResponse(await client.response(to: request, before: nil))
         } catch UnexpectedResponse.emptyBody {
             return nil
-        } catch let failure as ClusterError {
-            throw CommandError(failure, status: CommandError.serverError)
-        } catch let failure as UnexpectedResponse {
-            throw CommandError(error: failure.description, status: CommandError.serverError)
+        } catch {
+            throw CommandError(error)
         }
     }
 }

@@ -11,7 +11,6 @@ extension V3 {
 
         static let unavailable = 14
         static let unimplemented = 12
-        static let notFound = 5
         /// A member that returns this message has not processed the request, so it is safe to retry on another member.
         static let noConnectionMessage = "there is no connection available"
 

@@ -39,9 +39,9 @@ extension V3 {
 
         /// Creates a key under `name/`, and waits until all keys created there before it are deleted.
         ///
-        /// - Returns: The key, and the header of the last response.
+        /// - Returns: The key, and the revision of the last response.
         /// - Throws: `CommandError` if the key was deleted during the wait.
-        func acquire(_ name: String, value: [UInt8] = []) async throws -> (key: [UInt8], header: Etcdserverpb_ResponseHeader) {
+        func acquire(_ name: String, value: [UInt8]) async throws -> (key: [UInt8], revision: Int64) {
             let prefix = Array("\(name)/".utf8)
             let key = prefix + Array(GoFormat.hex(UInt64(bitPattern: lease)).utf8)
             let isAbsent = Etcdserverpb_Compare.with {
@@ -81,7 +81,7 @@ extension V3 {
             // The lease may have ended during the wait, and `keepAlive` notices that only at the next renewal.
             let own = try await client.call(.range, KeyRange(key: key).rangeRequest)
             guard own.kvs.first?.createRevision == created else { throw CommandError(v3: "session expired") }
-            return (key, own.header)
+            return (key, own.header.revision)
         }
     }
 

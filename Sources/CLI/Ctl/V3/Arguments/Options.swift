@@ -1,8 +1,6 @@
-import Discovery
 import EtcdClient
 import GoCompat
 import HTTPTransport
-import NIOPosix
 import SwiftProtobuf
 import TLS
 
@@ -96,7 +94,7 @@ extension V3 {
             hasEndpoints = !list.isEmpty
             token = text("auth-jwt-token")
             guard let release = EtcdRelease(version: flags.string("etcd-version")) else {
-                throw CommandError(v3: "--etcd-version must be 3.5, 3.6 or 3.7", status: CommandError.badUsage)
+                throw CommandError(usage: "--etcd-version must be 3.5, 3.6 or 3.7")
             }
             self.release = release
             discoveryDomain = text("discovery-srv")
@@ -116,7 +114,7 @@ extension V3 {
             user = text("user")
             password = text("password")
             for name in ["cert", "key", "cacert"] where flags.given.contains(name) && text(name) == nil {
-                throw CommandError(v3: "empty string is passed to --\(name) option", status: CommandError.badUsage)
+                throw CommandError(usage: "empty string is passed to --\(name) option")
             }
             (tls, scheme) = try Self.tlsConfiguration(
                 certificate: text("cert"), key: text("key"), caFile: text("cacert"),
@@ -132,16 +130,11 @@ extension V3 {
             (tls.certificateFile, tls.keyFile, tls.trustedCAFile, tls.trustsAnyServer) = (
                 certificate, key, caFile, trustsAnyServer
             )
-            guard (certificate == nil) == (key == nil) else {
-                throw CommandError(
-                    v3: "KeyFile and CertFile must both be present[key: \(key ?? ""), cert: \(certificate ?? "")]",
-                    status: CommandError.badUsage)
-            }
             let scheme = tls.isEmpty && !requiresTLS ? "http://" : "https://"
             do throws(TLSError) {
-                return (tls.isEmpty && !trustsAnyServer ? .system : try TLSPolicy(tls), scheme)
+                return (try .forClient(tls), scheme)
             } catch {
-                throw CommandError(v3: error.description, status: CommandError.badUsage)
+                throw CommandError(usage: error.description)
             }
         }
     }
@@ -175,7 +168,9 @@ extension V3 {
         ///
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
         package func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
-            var texts = try await discoveredEndpoints()
+            var texts = try await context.discoverEndpoints(
+                in: options.discoveryDomain, name: options.discoveryName, allowInsecure: options.isInsecureDiscoveryAllowed,
+                errorPrefix: "Error: ")
             if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
             var client = client(
                 try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
@@ -197,7 +192,7 @@ extension V3 {
             do throws(HTTPClientError) {
                 return Endpoint(text: text, url: try HTTPURL(parsing: text.contains("://") ? text : scheme + text))
             } catch {
-                throw CommandError(v3: error.description, status: CommandError.badUsage)
+                throw CommandError(usage: error.description)
             }
         }
 
@@ -213,22 +208,6 @@ extension V3 {
             if let colon = user.firstIndex(of: ":") { return (String(user[..<colon]), String(user[user.index(after: colon)...])) }
             guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
             return (user, typed)
-        }
-
-        /// Returns the endpoints in the domain's SRV records. Insecure ones are dropped unless `--insecure-discovery` is true.
-        private func discoveredEndpoints() async throws -> [String] {
-            guard let domain = options.discoveryDomain else { return [] }
-            let (find, name) = (context.findTargets, options.discoveryName)
-            let found: [ServiceDiscovery.Target]
-            do {
-                // The DNS lookup blocks.
-                found = try await NIOThreadPool.singleton.runIfActive { try find(domain, name) }
-            } catch let failure as ServiceDiscovery.ServiceDiscoveryError {
-                throw CommandError(v3: failure.description)
-            }
-            let (accepted, ignored) = ServiceDiscovery.secure(found, allowInsecure: options.isInsecureDiscoveryAllowed)
-            for line in ignored { console.errorLine(line) }
-            return accepted.map(\.url)
         }
     }
 }

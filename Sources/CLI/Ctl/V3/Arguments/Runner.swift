@@ -1,5 +1,6 @@
 import GoCompat
 import History
+import Manual
 import Presentation
 
 extension V3 {
@@ -39,7 +40,7 @@ extension V3 {
                 // etcdctl's own groups print their help and succeed, which would let `upgrade rollback` seem to work.
                 if let next, context.extraCommands.contains(where: { $0.name == path }) {
                     let text = "unknown command \"\(next.word)\"; see '\(help.program) \(path) --help'"
-                    throw CommandError(v3: text, status: CommandError.badUsage)
+                    throw CommandError(usage: text)
                 }
                 _ = try parse(words, command.flags + help.globalFlags + [Flag.help], page: page)
                 return context.console.out(page)
@@ -141,19 +142,7 @@ extension V3 {
 
         /// Returns true if `word` is a prefix of `name` or within an edit distance of 2.
         private static func isSimilar(_ word: String, _ name: String) -> Bool {
-            if name.hasPrefix(word.lowercased()) { return true }
-            let (one, other) = (Array(word.lowercased()), Array(name))
-            var distances = Array(0...other.count)
-            for (row, letter) in one.enumerated() {
-                var previous = distances[0]
-                distances[0] = row + 1
-                for column in other.indices {
-                    let changed = previous + (other[column] == letter ? 0 : 1)
-                    previous = distances[column + 1]
-                    distances[column + 1] = min(changed, distances[column] + 1, previous + 1)
-                }
-            }
-            return distances[other.count] <= 2
+            name.hasPrefix(word.lowercased()) || Spelling.distance(word.lowercased(), name) <= 2
         }
     }
 }

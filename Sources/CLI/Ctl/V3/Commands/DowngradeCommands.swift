@@ -17,7 +17,7 @@ extension V3 {
 
         private static func send(_ action: Etcdserverpb_DowngradeRequest.DowngradeAction, _ invocation: Invocation) async throws {
             guard action == .cancel || invocation.arguments.count == 1 else {
-                throw AuthCommands.usageError(invocation.arguments.isEmpty ? "TARGET_VERSION not provided" : "too many arguments")
+                throw CommandError(usage: invocation.arguments.isEmpty ? "TARGET_VERSION not provided" : "too many arguments")
             }
             let request = Etcdserverpb_DowngradeRequest.with {
                 $0.action = action

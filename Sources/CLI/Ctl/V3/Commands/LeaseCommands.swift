@@ -7,8 +7,8 @@ import SwiftProtobuf
 extension V3 {
     enum LeaseCommands {
         @Sendable static func grant(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw usageError("lease grant command needs TTL argument") }
-            let seconds = try GoNumber.int(invocation.arguments[0]).get { usageError("bad TTL (\($0))") }
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "lease grant command needs TTL argument") }
+            let seconds = try Int64(parsing: invocation.arguments[0]) { CommandError(usage: "bad TTL (\($0))") }
             let response = try await withErrorPrefix(prefix: "failed to grant lease") {
                 try await invocation.connect().call(.leaseGrant, .with { $0.ttl = seconds })
             }
@@ -20,7 +20,7 @@ extension V3 {
         }
 
         @Sendable static func revoke(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw usageError("lease revoke command needs 1 argument") }
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "lease revoke command needs 1 argument") }
             let id = try id(invocation)
             let response = try await withErrorPrefix(prefix: "failed to revoke lease") {
                 try await invocation.connect().call(.leaseRevoke, .with { $0.id = id })
@@ -29,7 +29,9 @@ extension V3 {
         }
 
         @Sendable static func timeToLive(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw usageError("lease timetolive command needs lease ID as argument") }
+            guard invocation.arguments.count == 1 else {
+                throw CommandError(usage: "lease timetolive command needs lease ID as argument")
+            }
             let (id, wantsKeys) = (try id(invocation), invocation.flags.bool("keys"))
             let request = Etcdserverpb_LeaseTimeToLiveRequest.with {
                 $0.id = id
@@ -73,7 +75,9 @@ extension V3 {
         }
 
         @Sendable static func keepAlive(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw usageError("lease keep-alive command needs lease ID as argument") }
+            guard invocation.arguments.count == 1 else {
+                throw CommandError(usage: "lease keep-alive command needs lease ID as argument")
+            }
             let id = try id(invocation)
             let client = try await invocation.connect()
             while true {
@@ -100,8 +104,8 @@ extension V3 {
         }
 
         private static func id(_ invocation: Invocation) throws(CommandError) -> Int64 {
-            try GoNumber.int(invocation.arguments[0], radix: 16).get {
-                usageError("bad lease ID arg (\($0)), expecting ID in Hex")
+            try Int64(parsing: invocation.arguments[0], radix: 16) {
+                CommandError(usage: "bad lease ID arg (\($0)), expecting ID in Hex")
             }
         }
 
@@ -122,8 +126,6 @@ extension V3 {
                 throw CommandError(v3: failure.description, status: CommandError.badConnection)
             }
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }
 

@@ -4,39 +4,15 @@ import SwiftProtobuf
 /// The `lock` command: holds a named lock until Ctrl-C, or while a program runs.
 extension V3 {
     enum LockCommand {
-        private enum LockOutcome: Sendable {
-            case interrupted, expired
-            case held(key: [UInt8], revision: Int64)
-        }
-
         @Sendable static func run(_ invocation: Invocation) async throws {
             guard let name = invocation.arguments.first else {
-                throw CommandError(
-                    v3: "lock takes a lock name argument and an optional command to execute", status: CommandError.badUsage)
+                throw CommandError(usage: "lock takes a lock name argument and an optional command to execute")
             }
             let program = Array(invocation.arguments.dropFirst())
             let (client, context) = (try await invocation.connect(), invocation.context)
             let session = try await Session(client, seconds: invocation.flags.int("ttl"))
             do {
-                let outcome = try await V3.race(
-                    {
-                        await context.waitForInterrupt()
-                        return LockOutcome.interrupted
-                    },
-                    {
-                        try await session.keepAlive()
-                        return .expired
-                    },
-                    {
-                        let (key, header) = try await session.acquire(name)
-                        return .held(key: key, revision: header.revision)
-                    })
-                let (key, revision): ([UInt8], Int64)
-                switch outcome {
-                case .held(let lockKey, let lockRevision): (key, revision) = (lockKey, lockRevision)
-                case .interrupted: throw CommandError(v3: "context canceled")
-                case .expired: throw CommandError(v3: "session expired")
-                }
+                let (key, revision) = try await session.acquire(name, unlessInterrupted: context, orFailWith: "session expired")
                 guard program.isEmpty else { return try await runHoldingLock(session, key, revision, program, invocation) }
                 let pair = try await client.call(.range, KeyRange(key: key).rangeRequest)
                 guard !pair.kvs.isEmpty else { throw CommandError(v3: "lock lost on init") }
@@ -78,10 +54,10 @@ extension V3 {
         @Sendable static func run(_ invocation: Invocation) async throws {
             let (arguments, listens) = (invocation.arguments, invocation.flags.bool("listen"))
             guard arguments.count == 1 || arguments.count == 2 else {
-                throw usageError("elect takes one election name argument and an optional proposal argument")
+                throw CommandError(usage: "elect takes one election name argument and an optional proposal argument")
             }
-            guard arguments.count == 2 || listens else { throw usageError("no proposal argument but -l not set") }
-            guard arguments.count == 1 || !listens else { throw usageError("proposal given but -l is set") }
+            guard arguments.count == 2 || listens else { throw CommandError(usage: "no proposal argument but -l not set") }
+            guard arguments.count == 1 || !listens else { throw CommandError(usage: "proposal given but -l is set") }
             let client = try await invocation.connect()
             if listens {
                 try await observe(arguments[0], client, invocation)
@@ -94,16 +70,8 @@ extension V3 {
             let context = invocation.context
             let session = try await Session(client, seconds: sessionSeconds)
             do {
-                let key: [UInt8]? = try await V3.race(
-                    {
-                        await context.waitForInterrupt()
-                        return nil
-                    },
-                    {
-                        try await session.keepAlive()
-                        return nil
-                    }, { try await session.acquire(arguments[0], value: Array(arguments[1].utf8)).key })
-                guard let key else { throw CommandError(v3: "context canceled") }
+                let (key, _) = try await session.acquire(
+                    arguments[0], value: Array(arguments[1].utf8), unlessInterrupted: context, orFailWith: "context canceled")
                 try invocation.printer.print(range: await client.call(.range, KeyRange(key: key).rangeRequest))
                 try await session.hold(untilInterrupted: context, orFailWith: "elect: session expired")
             } catch {
@@ -155,25 +123,35 @@ extension V3 {
                 }
             }
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }
 
 extension V3.Session {
+    /// Keeps the session alive while it waits for its turn. Throws `text` if the lease expires first.
+    fileprivate func acquire(
+        _ name: String, value: [UInt8] = [], unlessInterrupted context: ControlContext, orFailWith text: String
+    ) async throws -> (key: [UInt8], revision: Int64) {
+        try await V3.race(
+            { throw CommandError(v3: try await keepAlive(untilInterrupted: context) ? "context canceled" : text) },
+            { try await acquire(name, value: value) })
+    }
+
     /// Keeps the session alive until an interrupt, then closes it. Throws if the lease expires first.
     fileprivate func hold(untilInterrupted context: ControlContext, orFailWith text: String) async throws {
-        let session = self
-        let isInterrupted = try await V3.race(
+        guard try await keepAlive(untilInterrupted: context) else { throw CommandError(v3: text) }
+        try await close()
+    }
+
+    /// Returns false if the lease expires first.
+    private func keepAlive(untilInterrupted context: ControlContext) async throws -> Bool {
+        try await V3.race(
             {
                 await context.waitForInterrupt()
                 return true
             },
             {
-                try await session.keepAlive()
+                try await keepAlive()
                 return false
             })
-        guard isInterrupted else { throw CommandError(v3: text) }
-        try await close()
     }
 }

@@ -12,13 +12,13 @@ extension V3 {
         }
 
         @Sendable static func alarms(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw usageError("alarm list command accepts no arguments") }
+            guard invocation.arguments.isEmpty else { throw CommandError(usage: "alarm list command accepts no arguments") }
             try printAlarms(try await invocation.connect().call(.alarm), invocation)
         }
 
         /// Disarms the alarms one at a time, because the API cannot disarm all at once.
         @Sendable static func disarm(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw usageError("alarm disarm command accepts no arguments") }
+            guard invocation.arguments.isEmpty else { throw CommandError(usage: "alarm disarm command accepts no arguments") }
             let client = try await invocation.connect()
             // As in etcd's client, the merged response has no header.
             var disarmed = Etcdserverpb_AlarmResponse()
@@ -75,8 +75,8 @@ extension V3 {
         }
 
         @Sendable static func moveLeader(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw usageError("move-leader command needs 1 argument") }
-            let target = try GoNumber.unsigned(invocation.arguments[0], radix: 16).get(usageError)
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "move-leader command needs 1 argument") }
+            let target = try UInt64(parsing: invocation.arguments[0], radix: 16) { CommandError(usage: $0) }
             let client = try await invocation.connect()
             for endpoint in client.endpoints {
                 let member = client.at(endpoint)
@@ -89,9 +89,7 @@ extension V3 {
                     simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") },
                     fields: nil)
             }
-            throw usageError("no leader endpoint given at [\(client.endpoints.map(\.text).joined(separator: " "))]")
+            throw CommandError(usage: "no leader endpoint given at [\(client.endpoints.map(\.text).joined(separator: " "))]")
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }

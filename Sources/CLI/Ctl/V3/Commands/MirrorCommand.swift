@@ -12,9 +12,9 @@ extension V3 {
         @Sendable static func run(_ invocation: Invocation) async throws {
             let flags = invocation.flags
             func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
-            guard invocation.arguments.count == 1 else { throw usageError("make-mirror takes one destination argument") }
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "make-mirror takes one destination argument") }
             guard !flags.bool("no-dest-prefix") || text("dest-prefix") == nil else {
-                throw usageError("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
+                throw CommandError(usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
             }
             let (tls, scheme) = try Options.tlsConfiguration(
                 certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
@@ -110,7 +110,5 @@ extension V3 {
 
             private func destinationKey(_ key: Data) -> Data { Data(newPrefix) + key.dropFirst(prefix.count) }
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }

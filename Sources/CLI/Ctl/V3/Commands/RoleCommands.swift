@@ -27,7 +27,7 @@ extension V3 {
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("role list command requires no arguments") }
+            guard invocation.arguments.isEmpty else { throw CommandError(usage: "role list command requires no arguments") }
             let response = try await invocation.connect().call(.roleList)
             try invocation.printer.print(
                 response, simple: { Lines(response.roles.map { [SafeText.escaped($0.utf8)] }) },
@@ -37,11 +37,11 @@ extension V3 {
         @Sendable static func grantPermission(_ invocation: Invocation) async throws {
             let arguments = invocation.arguments
             guard arguments.count >= 3 else {
-                throw AuthCommands.usageError(
-                    "role grant command requires role name, permission type, and key [endkey] as its argument")
+                throw CommandError(
+                    usage: "role grant command requires role name, permission type, and key [endkey] as its argument")
             }
             guard let type = Authpb_Permission.TypeEnum.allCases.first(where: { $0.name == arguments[1].uppercased() }) else {
-                throw AuthCommands.usageError("invalid permission type: \(arguments[1])")
+                throw CommandError(usage: "invalid permission type: \(arguments[1])")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst(2)))
             let request = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
@@ -57,8 +57,7 @@ extension V3 {
         @Sendable static func revokePermission(_ invocation: Invocation) async throws {
             let arguments = invocation.arguments
             guard arguments.count >= 2 else {
-                throw AuthCommands.usageError(
-                    "role revoke-permission command requires role name and key [endkey] as its argument")
+                throw CommandError(usage: "role revoke-permission command requires role name and key [endkey] as its argument")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst()))
             let request = Etcdserverpb_AuthRoleRevokePermissionRequest.with {
@@ -76,13 +75,13 @@ extension V3 {
         private static func range(_ flags: ParsedFlags, _ keys: [[UInt8]]) throws(CommandError) -> KeyRange {
             let (isPrefix, isOpen) = (flags.bool("prefix"), flags.bool("from-key"))
             guard !isPrefix || !isOpen else {
-                throw AuthCommands.usageError("--from-key and --prefix flags are mutually exclusive")
+                throw CommandError(usage: "--from-key and --prefix flags are mutually exclusive")
             }
             // An empty key means the smallest key.
             if keys[0].isEmpty { return KeyRange(key: KeyRange.zero, end: isPrefix || isOpen ? KeyRange.zero : []) }
             if keys.count > 1 {
                 guard !isPrefix, !isOpen else {
-                    throw AuthCommands.usageError("unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag")
+                    throw CommandError(usage: "unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag")
                 }
                 return KeyRange(key: keys[0], end: keys[1])
             }

@@ -12,7 +12,7 @@ extension V3 {
         private static let digestBytes = 32
 
         @Sendable static func save(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw AuthCommands.usageError("snapshot save expects one argument") }
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "snapshot save expects one argument") }
             let path = invocation.arguments[0]
             let client = try await invocation.connect()
             guard client.endpoints.count == 1 else {
@@ -133,7 +133,7 @@ extension V3 {
 
         @Sendable static func status(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else {
-                throw AuthCommands.usageError("snapshot status requires exactly one argument")
+                throw CommandError(usage: "snapshot status requires exactly one argument")
             }
             let found = try withExtendedLifetime(invocation.console.progress("verifying the snapshot")) {
                 try SavedSnapshot(invocation.arguments[0]).status()
@@ -152,7 +152,7 @@ extension V3 {
 
         @Sendable static func restore(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else {
-                throw AuthCommands.usageError("snapshot restore requires exactly one argument")
+                throw CommandError(usage: "snapshot restore requires exactly one argument")
             }
             let flags = invocation.flags
             let name = flags.string("name")

@@ -8,7 +8,7 @@ extension V3 {
     enum TransactionCommand {
         @Sendable static func run(_ invocation: Invocation) async throws {
             guard invocation.arguments.isEmpty else {
-                throw CommandError(v3: "txn command does not accept argument", status: CommandError.badUsage)
+                throw CommandError(usage: "txn command does not accept argument")
             }
             let client = try await invocation.connect()
             func readSection<Item>(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Item) throws -> [Item] {
@@ -88,7 +88,7 @@ extension V3 {
             let results: [String: Etcdserverpb_Compare.CompareResult] = ["=": .equal, ">": .greater, "<": .less, "!=": .notEqual]
             guard let result = results[sign] else { throw malformed() }
             func integerOperand(radix: Int = 10) throws(CommandError) -> Int64 {
-                try GoNumber.int(String(decoding: value, as: UTF8.self), radix: radix).get { _ in
+                try Int64(parsing: String(decoding: value, as: UTF8.self), radix: radix) { _ in
                     inputError("invalid txn compare request: \(text)")
                 }
             }

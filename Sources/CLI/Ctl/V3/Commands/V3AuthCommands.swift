@@ -7,7 +7,9 @@ import SwiftProtobuf
 extension V3 {
     enum AuthCommands {
         @Sendable static func enable(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw usageError("auth enable command does not accept any arguments") }
+            guard invocation.arguments.isEmpty else {
+                throw CommandError(usage: "auth enable command does not accept any arguments")
+            }
             let client = try await invocation.connect()
             do {
                 _ = try await client.call(.authEnable)
@@ -25,13 +27,17 @@ extension V3 {
         }
 
         @Sendable static func disable(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw usageError("auth disable command does not accept any arguments") }
+            guard invocation.arguments.isEmpty else {
+                throw CommandError(usage: "auth disable command does not accept any arguments")
+            }
             _ = try await invocation.connect().call(.authDisable)
             invocation.console.line("Authentication Disabled")
         }
 
         @Sendable static func status(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw usageError("auth status command does not accept any arguments") }
+            guard invocation.arguments.isEmpty else {
+                throw CommandError(usage: "auth status command does not accept any arguments")
+            }
             let response = try await invocation.connect().call(.authStatus)
             let lines = {
                 Lines("Authentication Status: \(response.enabled)", "AuthRevision: \(response.authRevision)")
@@ -42,8 +48,6 @@ extension V3 {
                     Lines("\"Enabled\" : \(response.enabled)", "\"AuthRevision\" : \(response.authRevision)")
                 })
         }
-
-        static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 
     /// The v3 `user` commands.
@@ -58,7 +62,7 @@ extension V3 {
                 if let colon = name.firstIndex(of: ":") {
                     password = String(name[name.index(after: colon)...])
                     name = String(name[..<colon])
-                    guard !name.isEmpty else { throw AuthCommands.usageError("empty user name is not allowed") }
+                    guard !name.isEmpty else { throw CommandError(usage: "empty user name is not allowed") }
                 } else {
                     password = try newPassword(of: name, invocation)
                 }
@@ -96,7 +100,7 @@ extension V3 {
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw AuthCommands.usageError("user list command requires no arguments") }
+            guard invocation.arguments.isEmpty else { throw CommandError(usage: "user list command requires no arguments") }
             let response = try await invocation.connect().call(.userList)
             try invocation.printer.print(
                 response, simple: { Lines(response.users.map { [SafeText.escaped($0.utf8)] }) }, fields: nil)
@@ -116,7 +120,7 @@ extension V3 {
         @Sendable static func grantRole(_ invocation: Invocation) async throws {
             let names = invocation.arguments
             guard names.count == 2 else {
-                throw AuthCommands.usageError("user grant command requires user name and role name as its argument")
+                throw CommandError(usage: "user grant command requires user name and role name as its argument")
             }
             let request = Etcdserverpb_AuthUserGrantRoleRequest.with {
                 $0.user = names[0]
@@ -129,7 +133,7 @@ extension V3 {
         @Sendable static func revokeRole(_ invocation: Invocation) async throws {
             let names = invocation.arguments
             guard names.count == 2 else {
-                throw AuthCommands.usageError("user revoke-role requires user name and role name as its argument")
+                throw CommandError(usage: "user revoke-role requires user name and role name as its argument")
             }
             let request = Etcdserverpb_AuthUserRevokeRoleRequest.with {
                 $0.name = names[0]
@@ -147,13 +151,13 @@ extension V3 {
                     String.init) ?? ""
             }
             guard let password = console.readPassword("Password of \(name): ") else {
-                throw AuthCommands.usageError("failed to ask password: EOF")
+                throw CommandError(usage: "failed to ask password: EOF")
             }
-            guard !password.isEmpty else { throw AuthCommands.usageError("empty password") }
+            guard !password.isEmpty else { throw CommandError(usage: "empty password") }
             guard let confirmation = console.readPassword("Type password of \(name) again for confirmation: ") else {
-                throw AuthCommands.usageError("failed to ask password: EOF")
+                throw CommandError(usage: "failed to ask password: EOF")
             }
-            guard password == confirmation else { throw AuthCommands.usageError("given passwords are different") }
+            guard password == confirmation else { throw CommandError(usage: "given passwords are different") }
             return password
         }
     }
@@ -161,7 +165,7 @@ extension V3 {
 
 extension V3.Invocation {
     func singleArgument(_ usage: String) throws(CommandError) -> String {
-        guard arguments.count == 1 else { throw V3.AuthCommands.usageError(usage) }
+        guard arguments.count == 1 else { throw CommandError(usage: usage) }
         return arguments[0]
     }
 }

@@ -26,14 +26,14 @@ extension V3 {
             var printer = invocation.printer
             if flags.bool("print-value-only") {
                 guard printer.format == .simple else {
-                    throw CommandError(v3: "print-value-only is only for `--write-out=simple`", status: CommandError.badUsage)
+                    throw CommandError(usage: "print-value-only is only for `--write-out=simple`")
                 }
                 printer.printsValuesOnly = true
             }
             if flags.bool("count-only") {
                 // etcdctl prints the count only in the `fields` format.
                 guard printer.format == .fields else {
-                    throw CommandError(v3: "--count-only is only for `--write-out=fields`", status: CommandError.badUsage)
+                    throw CommandError(usage: "--count-only is only for `--write-out=fields`")
                 }
             }
             try printer.print(range: response)
@@ -51,9 +51,9 @@ extension V3 {
 
         @Sendable static func compact(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else {
-                throw CommandError(v3: "compaction command needs 1 argument", status: CommandError.badUsage)
+                throw CommandError(usage: "compaction command needs 1 argument")
             }
-            let revision = try GoNumber.int(invocation.arguments[0]).get { CommandError(v3: $0) }
+            let revision = try Int64(parsing: invocation.arguments[0]) { CommandError(v3: $0) }
             let request = Etcdserverpb_CompactionRequest.with {
                 $0.revision = revision
                 $0.physical = invocation.flags.bool("physical")
@@ -66,11 +66,11 @@ extension V3 {
 
         static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Etcdserverpb_RangeRequest {
             guard !operands.isEmpty else {
-                throw usageError("get command needs one argument as key and an optional argument as range_end")
+                throw CommandError(usage: "get command needs one argument as key and an optional argument as range_end")
             }
             try rejectConflictingRangeFlags(flags)
             guard !flags.bool("keys-only") || !flags.bool("count-only") else {
-                throw usageError("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
+                throw CommandError(usage: "`--keys-only` and `--count-only` cannot be set at the same time, choose one")
             }
             let isSerializable = try isSerializable(flags)
             var request = try range(flags, operands).rangeRequest
@@ -108,21 +108,21 @@ extension V3 {
             -> Etcdserverpb_PutRequest
         {
             let usage = "put command needs 1 argument and input from stdin or 2 arguments"
-            guard let key = operands.first else { throw usageError(usage) }
+            guard let key = operands.first else { throw CommandError(usage: usage) }
             var request = Etcdserverpb_PutRequest()
             request.key = Data(key)
             if flags.bool("ignore-value") {
                 guard operands.count == 1 else {
-                    throw usageError("put command needs only 1 argument when 'ignore-value' is set")
+                    throw CommandError(usage: "put command needs only 1 argument when 'ignore-value' is set")
                 }
                 request.ignoreValue = true
             } else {
                 let value = operands.count > 1 ? operands[1] : input()
-                guard operands.count > 1 || !value.isEmpty else { throw usageError(usage) }
+                guard operands.count > 1 || !value.isEmpty else { throw CommandError(usage: usage) }
                 request.value = Data(value)
             }
-            request.lease = try GoNumber.int(flags.string("lease"), radix: 16).get {
-                usageError("bad lease ID (\($0)), expecting ID in Hex")
+            request.lease = try Int64(parsing: flags.string("lease"), radix: 16) {
+                CommandError(usage: "bad lease ID (\($0)), expecting ID in Hex")
             }
             request.ignoreLease = flags.bool("ignore-lease")
             request.prevKv = flags.bool("prev-kv")
@@ -133,7 +133,7 @@ extension V3 {
             -> Etcdserverpb_DeleteRangeRequest
         {
             guard operands.count == 1 || operands.count == 2 else {
-                throw usageError("del command needs one argument as key and an optional argument as range_end")
+                throw CommandError(usage: "del command needs one argument as key and an optional argument as range_end")
             }
             try rejectConflictingRangeFlags(flags)
             var request = try range(flags, operands).deleteRequest
@@ -143,7 +143,7 @@ extension V3 {
 
         private static func rejectConflictingRangeFlags(_ flags: ParsedFlags) throws(CommandError) {
             guard !flags.bool("prefix") || !flags.bool("from-key") else {
-                throw usageError("`--prefix` and `--from-key` cannot be set at the same time, choose one")
+                throw CommandError(usage: "`--prefix` and `--from-key` cannot be set at the same time, choose one")
             }
         }
 
@@ -151,7 +151,8 @@ extension V3 {
             let isOpen = flags.bool("prefix") || flags.bool("from-key")
             if operands.count > 1 {
                 guard !isOpen else {
-                    throw usageError("too many arguments, only accept one argument when `--prefix` or `--from-key` is set")
+                    throw CommandError(
+                        usage: "too many arguments, only accept one argument when `--prefix` or `--from-key` is set")
                 }
                 return KeyRange(key: operands[0], end: operands[1])
             }
@@ -167,8 +168,6 @@ extension V3 {
             }
             return choice
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }
 
@@ -176,32 +175,16 @@ extension V3.Invocation {
     var operands: [[UInt8]] { arguments.map { Array($0.utf8) } }
 }
 
-/// Parses integers in a fixed base, as Go's `strconv` does.
-enum GoNumber {
-    enum Result<Value> {
-        case value(Value)
-        /// Contains `strconv`'s error message.
-        case invalid(String)
-
-        func get(_ failure: (String) -> CommandError) throws(CommandError) -> Value {
-            switch self {
-            case .value(let value): return value
-            case .invalid(let text): throw failure(text)
-            }
+extension FixedWidthInteger where Self: Sendable {
+    /// Parses an integer in a fixed base, as Go's `strconv` does.
+    ///
+    /// - Parameter failure: Receives `strconv`'s error message.
+    init(parsing text: String, radix: Int = 10, failure: (String) -> CommandError) throws(CommandError) {
+        let result = GoLiteral.integer(text, as: Self.self, radix: radix)
+        guard let value = result.number else {
+            let reason = result == .outOfRange ? "value out of range" : "invalid syntax"
+            throw failure("strconv.\(Self.isSigned ? "ParseInt" : "ParseUint"): parsing \(GoFormat.quoted(text)): \(reason)")
         }
-    }
-
-    static func int(_ text: String, radix: Int = 10) -> Result<Int64> {
-        read(text, "ParseInt", radix)
-    }
-    static func unsigned(_ text: String, radix: Int = 10) -> Result<UInt64> { read(text, "ParseUint", radix) }
-
-    private static func read<Value: FixedWidthInteger & Sendable>(_ text: String, _ function: String, _ radix: Int) -> Result<
-        Value
-    > {
-        let result = GoLiteral.integer(text, as: Value.self, radix: radix)
-        if let value = result.number { return .value(value) }
-        let reason = result == .outOfRange ? "value out of range" : "invalid syntax"
-        return .invalid("strconv.\(function): parsing \(GoFormat.quoted(text)): \(reason)")
+        self = value
     }
 }

@@ -56,10 +56,10 @@ extension V3 {
         }
 
         @Sendable static func add(_ invocation: Invocation) async throws {
-            guard let name = invocation.arguments.first else { throw usageError("member name not provided") }
+            guard let name = invocation.arguments.first else { throw CommandError(usage: "member name not provided") }
             guard invocation.arguments.count == 1 else {
                 let urls = invocation.arguments.filter { $0.lowercased().hasPrefix("http") }
-                throw usageError("too many arguments" + urls.map { ", did you mean --peer-urls=\($0)" }.joined())
+                throw CommandError(usage: "too many arguments" + urls.map { ", did you mean --peer-urls=\($0)" }.joined())
             }
             let urls = try peerURLs(invocation)
             let request = Etcdserverpb_MemberAddRequest.with {
@@ -115,15 +115,15 @@ extension V3 {
         }
 
         private static func id(_ invocation: Invocation) throws(CommandError) -> UInt64 {
-            guard invocation.arguments.count == 1 else { throw usageError("member ID is not provided") }
-            return try GoNumber.unsigned(invocation.arguments[0], radix: 16).get {
-                usageError("bad member ID arg (\($0)), expecting ID in Hex")
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "member ID is not provided") }
+            return try UInt64(parsing: invocation.arguments[0], radix: 16) {
+                CommandError(usage: "bad member ID arg (\($0)), expecting ID in Hex")
             }
         }
 
         private static func peerURLs(_ invocation: Invocation) throws(CommandError) -> [String] {
             let text = invocation.flags.string("peer-urls")
-            guard !text.isEmpty else { throw usageError("member peer urls not provided") }
+            guard !text.isEmpty else { throw CommandError(usage: "member peer urls not provided") }
             let urls = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
             if let problem = urls.lazy.compactMap(EndpointURL.validationError).first { throw CommandError(v3: problem) }
             return urls
@@ -134,8 +134,6 @@ extension V3 {
             let digits = GoFormat.hex(id)
             return String(repeating: " ", count: max(16 - digits.count, 0)) + digits
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }
 

@@ -85,7 +85,7 @@ extension V3 {
             let environment = invocation.context.environment
             let (key, end) = (environment["ETCDCTL_WATCH_KEY"] ?? "", environment["ETCDCTL_WATCH_RANGE_END"] ?? "")
             guard !key.isEmpty || end.isEmpty else {
-                throw usageError("ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
+                throw CommandError(usage: "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
             }
             if invocation.flags.bool("interactive") { return try await runInteractively(invocation) }
             var job = try makeJob(invocation.words, invocation.operands, environment, client: await invocation.connect())
@@ -100,15 +100,19 @@ extension V3 {
             var keys = Array(operands.prefix(words.operandsBeforeDashes ?? operands.count))
             let program = Array(words.flags.arguments.dropFirst(keys.count))
             guard words.operandsBeforeDashes == nil || !program.isEmpty else {
-                throw usageError("bad number of arguments (found separator --, but no commands)")
+                throw CommandError(usage: "bad number of arguments (found separator --, but no commands)")
             }
             if let key = environment["ETCDCTL_WATCH_KEY"], !key.isEmpty {
-                guard keys.isEmpty else { throw usageError("bad number of arguments (found conflicting environment key)") }
+                guard keys.isEmpty else {
+                    throw CommandError(usage: "bad number of arguments (found conflicting environment key)")
+                }
                 keys = [key, environment["ETCDCTL_WATCH_RANGE_END"] ?? ""].filter { !$0.isEmpty }.map { Array($0.utf8) }
             }
-            guard let key = keys.first else { throw usageError("bad number of arguments") }
+            guard let key = keys.first else { throw CommandError(usage: "bad number of arguments") }
             let isPrefix = words.flags.bool("prefix")
-            guard !isPrefix || keys.count != 2 else { throw usageError("`range_end` and `--prefix` are mutually exclusive") }
+            guard !isPrefix || keys.count != 2 else {
+                throw CommandError(usage: "`range_end` and `--prefix` are mutually exclusive")
+            }
             let range = isPrefix ? KeyRange.prefix(key) : KeyRange(key: key, end: keys.count == 2 ? keys[1] : [])
             return WatchJob(
                 watch: Watch(
@@ -154,12 +158,10 @@ extension V3 {
                 parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(
                     words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
             } catch {
-                throw usageError(error.text)
+                throw CommandError(usage: error.text)
             }
             return try makeJob(
                 parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, client: client)
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }

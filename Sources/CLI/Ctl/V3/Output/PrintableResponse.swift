@@ -24,8 +24,6 @@ extension Etcdserverpb_MemberRemoveResponse: V3.PrintableResponse {}
 extension Etcdserverpb_MemberUpdateResponse: V3.PrintableResponse {}
 extension Etcdserverpb_MemberPromoteResponse: V3.PrintableResponse {}
 extension Etcdserverpb_AlarmResponse: V3.PrintableResponse {}
-extension Etcdserverpb_StatusResponse: V3.PrintableResponse {}
-extension Etcdserverpb_HashKVResponse: V3.PrintableResponse {}
 extension Etcdserverpb_DowngradeResponse: V3.PrintableResponse {}
 extension Etcdserverpb_MoveLeaderResponse: V3.PrintableResponse {}
 extension Etcdserverpb_AuthStatusResponse: V3.PrintableResponse {}

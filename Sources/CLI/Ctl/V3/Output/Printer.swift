@@ -85,4 +85,6 @@ extension CommandError {
 
     /// The v3 format: `Error:` and one space.
     package init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
+
+    init(usage text: String) { self.init(v3: text, status: Self.badUsage) }
 }
