@@ -111,6 +111,8 @@ private final class RecordingResponseStream: ResponseStream {
     func send(_ message: ByteBuffer, events: [OutputPiece]) { send(message) }
     func flush() {}
     func finish(_ error: V3Error?) { text += error?.message ?? "" }
+    func pauseRequests() {}
+    func resumeRequests() {}
 }
 
 @Suite("Every route and method, for every caller, with authentication on and off in each API")

@@ -30,8 +30,8 @@ struct MessageTests {
         #expect((sent.first?.bytesSent ?? .max) + 199 * 9 == other.first?.bytesSent)
         #expect(try one.onLoop { $0.record.events } == [.linkUp(two.id)])
         let id = two.id
-        #expect(try one.onLoop { $0.links.connectedFor(id) } != nil)
-        #expect(try one.onLoop { $0.links.connectedFor(MemberID(9)) } == nil)
+        #expect(try one.onLoop { $0.links.isConnected(id) })
+        #expect(try one.onLoop { $0.links.isConnected(MemberID(9)) } == false)
         #expect(try one.eventually { ($0.links.statistics.first?.roundTrips.count ?? 0) > 0 })
     }
 

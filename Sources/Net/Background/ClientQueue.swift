@@ -14,8 +14,6 @@ package struct ClientQueue<Element: Sendable>: Sendable {
     package init() {}
 
     package var count: Int { entries.count }
-    /// The element that `popFirst` would return.
-    package var first: Element? { turns.first.flatMap { hosts[$0]?.numbers.first }.flatMap { entries[$0]?.element } }
 
     /// - Parameter address: `host:port`.
     package static func host(of address: [UInt8]) -> Host {

@@ -137,11 +137,6 @@ package final class PeerLinks {
     /// Whether the outbound stream to the peer is open.
     package func isConnected(_ member: MemberID) -> Bool { peers[member]?.isOpen ?? false }
 
-    /// The time for which the outbound stream has been open; nil if it is not.
-    package func connectedFor(_ member: MemberID) -> TimeAmount? {
-        peers[member]?.openSince.map { NIODeadline.now() - $0 }
-    }
-
     /// Sorted by member ID.
     package var statistics: [PeerStatistics] {
         peers.values.map(\.currentStatistics).sorted { $0.member < $1.member }

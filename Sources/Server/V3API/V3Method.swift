@@ -25,8 +25,6 @@ protocol ResponseStream: AnyObject {
 
 extension ResponseStream {
     var eventFormat: JSONTranscoder? { nil }
-    func pauseRequests() {}
-    func resumeRequests() {}
 }
 
 /// The handler of a streaming call's requests. Cancellation is reported through the call's `V3Caller`.

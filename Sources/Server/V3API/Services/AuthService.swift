@@ -11,8 +11,6 @@ import ReplicaCore
 final class AuthService {
     private let context: ServiceContext
     private var authorizer: V3Authorizer { context.authorizer }
-    /// Up to date in a method whose access rule has made this member catch up.
-    private var access: V3AuthStore { authorizer.backend.v3AuthStore }
 
     /// The rule of every method that changes or lists users and roles.
     static let accessRule = AccessRule.rootOf(.v3, .linearizable)
@@ -35,6 +33,7 @@ final class AuthService {
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         caller.catchUp(context.kv, withdrawingFrom: context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }
+            let access = authorizer.backend.v3AuthStore
             var status = Etcdserverpb_AuthStatusResponse()
             (status.enabled, status.authRevision) = (access.isEnabled, access.revision)
             completion(.success(status.encoded(context.header)))
@@ -150,6 +149,8 @@ final class AuthService {
         throws(V3Error)
     {
         let name = AuthName(request.name.utf8)
+        // The method's access rule has already made this member catch up.
+        let access = authorizer.backend.v3AuthStore
         if !access.isRoot(caller.identity?.user), caller.identity?.user != name { throw .permissionDenied }
         guard let user = access.user(name) else { throw .userNotFound }
         var response = Etcdserverpb_AuthUserGetResponse()
@@ -159,7 +160,7 @@ final class AuthService {
 
     func listUsers(_ request: Etcdserverpb_AuthUserListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         var response = Etcdserverpb_AuthUserListResponse()
-        response.users = access.users.map(\.name.text)
+        response.users = authorizer.backend.v3AuthStore.users.map(\.name.text)
         completion(.success(response.encoded(context.header)))
     }
 
@@ -189,6 +190,8 @@ final class AuthService {
         throws(V3Error)
     {
         let name = AuthName(request.role.utf8)
+        // The method's access rule has already made this member catch up.
+        let access = authorizer.backend.v3AuthStore
         if !access.isRoot(caller.identity?.user),
             caller.identity.flatMap({ access.user($0.user) })?.roles.contains(name) != true
         {
@@ -208,7 +211,7 @@ final class AuthService {
 
     func listRoles(_ request: Etcdserverpb_AuthRoleListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         var response = Etcdserverpb_AuthRoleListResponse()
-        response.roles = access.roles.map(\.name.text)
+        response.roles = authorizer.backend.v3AuthStore.roles.map(\.name.text)
         completion(.success(response.encoded(context.header)))
     }
 

@@ -1,7 +1,6 @@
 import EtcdClient
 import GoCompat
 import HTTPTransport
-import SwiftProtobuf
 import TLS
 
 extension V3 {
