@@ -51,10 +51,6 @@ extension OutputRawSpan {
 
 /// The same for buffers. Each method reserves only what it needs, because responses are allocated at their exact size.
 extension ByteBuffer {
-    mutating func writeVarint(_ value: UInt64) {
-        writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.varint(value)) { $0.append(varint: value) }
-    }
-
     mutating func writeField(_ number: UInt8, _ value: UInt64) {
         writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.field(value)) { $0.append(field: number, value) }
     }
