@@ -130,13 +130,19 @@ let targets: [Target] = [
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     module("Net/Background", ["Fairness"] + nio),
     module("Net/TLS", ["Background", "GoCompat"] + nio + nioTLS + certificates + crypto),
-    module("Net/HTTPTransport", ["Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
+    module(
+        "Net/HTTPTransport",
+        ["Codec", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["Fairness", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
+    module("Net/EtcdClient", ["EtcdProto", "GRPCTransport", "HTTPTransport", protobuf]),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module(
         "Net/Discovery",
-        ["GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec", protobuf]),
+        [
+            "EtcdClient", "GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec",
+            protobuf,
+        ]),
     module("Net/Proxy", ["Codec", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module(
         "Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque] + nio + nioTLS),
@@ -159,7 +165,8 @@ let targets: [Target] = [
     module(
         "Server/ClientAPI",
         [
-            "APICommon", "Auth", "Background", "Codec", "GRPCTransport", "GoCompat", "HTTPTransport", "History", "InspectProto",
+            "TLS", "APICommon", "Auth", "Background", "Codec", "GRPCTransport", "GoCompat", "HTTPTransport", "History",
+            "InspectProto",
             "MVCC", "Members", "ReplicaCore", "ReplicaRuntime", "V2API", "V2Store", "V3API",
         ] + nio),
     .systemLibrary(name: "CYAML", path: "Sources/Server/CYAML", providers: [.apt(["libyaml-dev"])]),
@@ -195,7 +202,8 @@ let targets: [Target] = [
     module(
         "CLI/Ctl",
         [
-            "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
+            "EtcdClient", "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats",
+            "EtcdProto", "V2Store",
             "Manual", "History", "OperatorText", "Presentation", protobuf, subprocess,
         ]
             + nio),
@@ -208,7 +216,8 @@ let targets: [Target] = [
     module(
         "CLI/Recorder",
         [
-            "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History", "HistoryStore", "MVCC",
+            "EtcdClient", "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History",
+            "HistoryStore", "MVCC",
             "Members", "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer",
             "StorageFiles", "TLS", deque, protobuf,
         ] + nio),

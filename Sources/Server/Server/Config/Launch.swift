@@ -71,9 +71,9 @@ private struct LaunchAttempt {
             configuration.dataDirectory, importsEtcd: configuration.importsEtcd,
             hostEnvironment: hostEnvironment)
         notices += survey.notices
-        configuration.proxy.isStored = survey.holdsProxy
+        configuration.holdsProxy = survey.holdsProxy
         // An existing member stays a member. etcd ignores `--proxy` silently here.
-        if survey.holdsMember { configuration.proxy.mode = .off }
+        if survey.holdsMember { configuration.proxyMode = .off }
         notices += try StartupChecks.verifySupport(
             settings, isBootstrapping: !survey.holdsMember, memberDirectory: configuration.memberDirectory,
             hostEnvironment: hostEnvironment)
@@ -184,12 +184,8 @@ private struct LaunchAttempt {
     }
 
     private func lines(_ notices: [StartupLogEvent]) -> String {
-        let time = hostEnvironment.now()
-        return notices.map { notice in
-            let line = format.bytes(
-                level: notice.level, label: notice.label, ZapEntry(notice.text),
-                time: time.seconds * 1_000_000_000 + time.microseconds * 1000)
-            return String(decoding: line, as: UTF8.self)
+        notices.map { notice in
+            String(decoding: format.bytes(level: notice.level, label: notice.label, ZapEntry(notice.text)), as: UTF8.self)
         }.joined()
     }
 }

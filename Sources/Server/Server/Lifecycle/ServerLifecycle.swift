@@ -33,8 +33,6 @@ final class ServerLifecycle: @unchecked Sendable {
     let configuration: ServerConfiguration
     private let environment: [String: String]
     private let isReady = Atomic<Bool>(false)
-    /// Components that cache file contents register a reload hook here.
-    private var reloader = Reloader()
     private let embed = Logger(label: "embed")
     private var lifecycleLog: LifecycleLog { LifecycleLog(configuration) }
     private let loopTurns = LoopTurns()
@@ -84,7 +82,6 @@ final class ServerLifecycle: @unchecked Sendable {
             self.certificates = certificates
             let handlers = try bindAll(certificates)
             certificates.startPolling()
-            reloader.hooks.append { certificates.reload() }
             if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
             let imported = try configuration.openImport(in: directory).map { files in
                 ImportElection(
@@ -138,7 +135,7 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private var peerClient: PeerClient {
-        PeerClient(loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerConnections.localAddress) {
+        PeerClient(loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerLimits.localAddress) {
             Signals.isShutdownPending
         }
     }
@@ -156,7 +153,7 @@ final class ServerLifecycle: @unchecked Sendable {
         let mayFallBack =
             configuration.discovery.token != nil && configuration.discovery.fallsBackToProxy && !directory.isInitialised
         if configuration.isProxy || mayFallBack { return 1 }
-        return configuration.limits.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
+        return configuration.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
     }
 
     private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
@@ -187,16 +184,9 @@ final class ServerLifecycle: @unchecked Sendable {
             try bind(listener, to: configuration.listenPeerURLs, certificates.peers, isPeerPort: true)
         }
         let log = embed
-        var calls = GRPCLimits()
-        if configuration.maxConcurrentStreams > 0 { calls.maxCalls = min(calls.maxCalls, configuration.maxConcurrentStreams) }
-        calls.maxMessageBytes = api.v3.maxMessageBytes
-        calls.minPingNanoseconds = configuration.minPingNanoseconds
-        (calls.keepAliveSeconds, calls.keepAliveTimeoutSeconds) = (
-            configuration.keepAliveSeconds, configuration.keepAliveTimeoutSeconds
-        )
-        let maxClientConnections = min(configuration.limits.maxConnections, descriptors.clients)
+        let maxClientConnections = min(configuration.httpLimits.maxConnections, descriptors.clients)
         self.maxClientConnections = maxClientConnections
-        if maxClientConnections < configuration.limits.maxConnections {
+        if maxClientConnections < configuration.httpLimits.maxConnections {
             embed.notice(
                 "client connections are limited to \(maxClientConnections) by the file descriptor limit; the rest is reserved for peers and files"
             )
@@ -209,7 +199,7 @@ final class ServerLifecycle: @unchecked Sendable {
             limits(maxConnections: max(1, maxClientConnections - httpConnections), servesV3: true)
         ) { router in
             httpURLs.isEmpty ? router as any HTTPResponder : GRPCPortHandler(router)
-        } configure: { [calls] listener, part in
+        } configure: { [calls = configuration.grpcLimits] listener, part in
             part.router.listener = listener
             let server = GRPCServer(
                 responder: part.router.grpc, limits: calls, loop: part.loop, isServing: false, budget: part.budget)
@@ -232,7 +222,7 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private func limits(maxConnections: Int, servesV3: Bool = false) -> HTTPServerLimits {
-        var limits = configuration.limits.transport
+        var limits = configuration.httpLimits
         limits.maxConnections = maxConnections
         let v3 = api.v3
         if servesV3 { limits.largerBodies = (Array("/v3".utf8), v3.maxJSONBytes) }
@@ -295,9 +285,7 @@ final class ServerLifecycle: @unchecked Sendable {
     // MARK: Replica
 
     private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: ImportElection?) throws {
-        var settings = ReplicaConfiguration(
-            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-            clientURLs: configuration.advertiseClientURLs.map(\.text), member: .none, cluster: ClusterID(0))
+        var settings = configuration.replica
         if let imported { settings.joinPeers = try imported.run() }
         let importVote = imported?.files.vote
         let isMember = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
@@ -314,14 +302,13 @@ final class ServerLifecycle: @unchecked Sendable {
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
             try EtcdMarker.create(in: directory.member)
         }
-        configuration.configure(&settings)
         CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
             try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
                 try ReplicaService.open(
                     directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
-                    peerLimits: configuration.peerConnections.limits,
+                    peerLimits: configuration.peerLimits,
                     scrubber: scrubber, importID: importVote?.source?.importID ?? 0, logEvent: { log.write($0) },
                     logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
                     onStart: {
@@ -442,34 +429,32 @@ final class ServerLifecycle: @unchecked Sendable {
         api.v3.jwtProvider = jwtProvider
         api.v3.logSlowRequest = { Logger(label: "etcdserver").log(.warning, $0) }
         api.productVersion = BuildVersion.etclite
-        if let certificates {
-            api.certificates = {
-                certificates.metrics().map {
-                    CertificateMetrics(
-                        port: $0.kind, certificateExpires: $0.metrics.certificateExpires, authorityExpires: $0.metrics.caExpires,
-                        renewals: $0.metrics.renewals, failures: $0.metrics.failures)
-                }
-            }
-        }
+        if let certificates { api.certificates = certificates.metrics }
         api.loopTurns = loopTurns
         api.scrubber = scrubber
         api.setLogLevel = { LogThreshold.set(named: $0) }
         if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer) }
-        if 1..<Int(UInt32.max) ~= configuration.maxConcurrentStreams { api.v3.maxJSONCalls = configuration.maxConcurrentStreams }
         return api
     }
 
-    /// Handles SIGHUP on the main thread.
+    /// Handles SIGHUP on the otherwise idle main thread, so it may block on files.
     ///
-    /// - Parameter read: See `Reloader.run`.
+    /// - Parameter read: Reads the current configuration. Logs the error and returns nil if that fails.
     func reload(_ read: () -> ServerConfiguration?) {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
         // For `Type=notify-reload` (sd_notify(3)); other types ignore it. A server that is still starting must not report READY
         // after a reload.
         let isReady = isReady.load(ordering: .relaxed)
-        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1000)") }
-        reloader.run(read)
+        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(WallClock.monotonic / 1000)") }
+        let log = Logger(label: "etcdmain")
+        log.notice("received hangup signal, reloading...")
+        // Lines logged so far belong in the old file.
+        ProcessLog.flush()
+        for problem in ProcessLog.reopen() { log.error("cannot reopen the log, continuing in the old file: \(problem)") }
+        if let level = read()?.logLevel.loggerLevel, level != LogThreshold.current {
+            LogThreshold.current = level
+            log.notice("log level = \(level)")
+        }
+        certificates?.reload()
         if isReady { notifySystemd("READY=1") }
     }
 
@@ -555,20 +540,13 @@ extension ServerLifecycle {
     ///
     /// - Parameter handlers: The handlers of the ports that are already bound.
     private func becomeProxy(_ handlers: NIOLoopBound<PortHandlers>, of peers: [String]) throws {
-        let settings = configuration.proxy
-        var proxy = ProxyConfiguration()
-        proxy.isReadOnly = settings.mode == .readonly
-        proxy.failureWait = .milliseconds(Int64(settings.failureWaitMilliseconds))
-        proxy.refreshInterval = .milliseconds(Int64(settings.refreshIntervalMilliseconds))
-        proxy.dialTimeout = .milliseconds(Int64(settings.dialTimeoutMilliseconds))
-        proxy.writeTimeout = .milliseconds(Int64(settings.writeTimeoutMilliseconds))
-        proxy.readTimeout = settings.readTimeoutMilliseconds == 0 ? nil : .milliseconds(Int64(settings.readTimeoutMilliseconds))
+        var proxy = configuration.proxy
         proxy.maxConnections = FileDescriptorBudget.maxUpstreamConnections(
             limit: HostEnvironment.live.fileDescriptorLimit(), clients: maxClientConnections)
         let file = ProxyClusterFile(configuration.dataDirectory)
         try file.prepare()
         let cluster = ProxiedCluster(peers, file: file, client: peerClient)
-        let policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
+        let policy = BrowserPolicy(origins: api.corsOrigins, hosts: api.hostWhitelist)
         // A process that may become a proxy has one connection loop.
         let part = try self.loop.submit { handlers.value.clients.parts[0] }.wait()
         let loop = part.eventLoop

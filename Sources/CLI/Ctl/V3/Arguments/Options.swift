@@ -1,10 +1,6 @@
-import Discovery
-import EtcdProto
-import GRPCTransport
+import EtcdClient
 import GoCompat
 import HTTPTransport
-import NIOPosix
-import SwiftProtobuf
 import TLS
 
 extension V3 {
@@ -97,7 +93,7 @@ extension V3 {
             hasEndpoints = !list.isEmpty
             token = text("auth-jwt-token")
             guard let release = EtcdRelease(version: flags.string("etcd-version")) else {
-                throw CommandError(v3: "--etcd-version must be 3.5, 3.6 or 3.7", status: CommandError.badUsage)
+                throw CommandError(usage: "--etcd-version must be 3.5, 3.6 or 3.7")
             }
             self.release = release
             discoveryDomain = text("discovery-srv")
@@ -117,7 +113,7 @@ extension V3 {
             user = text("user")
             password = text("password")
             for name in ["cert", "key", "cacert"] where flags.given.contains(name) && text(name) == nil {
-                throw CommandError(v3: "empty string is passed to --\(name) option", status: CommandError.badUsage)
+                throw CommandError(usage: "empty string is passed to --\(name) option")
             }
             (tls, scheme) = try Self.tlsConfiguration(
                 certificate: text("cert"), key: text("key"), caFile: text("cacert"),
@@ -133,16 +129,11 @@ extension V3 {
             (tls.certificateFile, tls.keyFile, tls.trustedCAFile, tls.trustsAnyServer) = (
                 certificate, key, caFile, trustsAnyServer
             )
-            guard (certificate == nil) == (key == nil) else {
-                throw CommandError(
-                    v3: "KeyFile and CertFile must both be present[key: \(key ?? ""), cert: \(certificate ?? "")]",
-                    status: CommandError.badUsage)
-            }
             let scheme = tls.isEmpty && !requiresTLS ? "http://" : "https://"
             do throws(TLSError) {
-                return (tls.isEmpty && !trustsAnyServer ? .system : try TLSPolicy(tls), scheme)
+                return (try .forClient(tls), scheme)
             } catch {
-                throw CommandError(v3: error.description, status: CommandError.badUsage)
+                throw CommandError(usage: error.description)
             }
         }
     }
@@ -170,25 +161,29 @@ extension V3 {
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///
         /// - Throws: `CommandError`.
-        package func connect() async throws -> Client { try await authenticated(unauthenticatedClient(), as: credentials()) }
+        package func connect() async throws -> Client { try await unauthenticatedClient().authenticated(as: credentials()) }
 
         /// Returns a client without authenticating.
         ///
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
         package func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
-            var texts = try await discoveredEndpoints()
+            var texts = try await context.discoverEndpoints(
+                in: options.discoveryDomain, name: options.discoveryName, allowInsecure: options.isInsecureDiscoveryAllowed,
+                errorPrefix: "Error: ")
             if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
             var client = client(
                 try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
-            client.token = options.token
+            client.base.token = options.token
             return client
         }
 
         func client(_ endpoints: [Endpoint], tls: TLSPolicy) -> Client {
             let console = console
+            let base = V3Client(
+                http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes, dialTimeout: options.dialTimeout,
+                metadata: ["user-agent": "etclitectl"])
             return Client(
-                endpoints: endpoints, grpc: GRPCClient(http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes),
-                dialTimeout: options.dialTimeout, callTimeout: options.commandTimeout,
+                endpoints: endpoints, base: base, callTimeout: options.commandTimeout,
                 logFailover: { console.errorLine($0) })
         }
 
@@ -196,7 +191,7 @@ extension V3 {
             do throws(HTTPClientError) {
                 return Endpoint(text: text, url: try HTTPURL(parsing: text.contains("://") ? text : scheme + text))
             } catch {
-                throw CommandError(v3: error.description, status: CommandError.badUsage)
+                throw CommandError(usage: error.description)
             }
         }
 
@@ -212,39 +207,6 @@ extension V3 {
             if let colon = user.firstIndex(of: ":") { return (String(user[..<colon]), String(user[user.index(after: colon)...])) }
             guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
             return (user, typed)
-        }
-
-        func authenticated(_ client: Client, as user: Credentials?) async throws -> Client {
-            guard let (name, password) = user else { return client }
-            var authorized = client
-            do {
-                let request = Etcdserverpb_AuthenticateRequest.with {
-                    $0.name = name
-                    $0.password = password
-                }
-                authorized.token = try await client.call(.authenticate, request).token
-            } catch CallError.rejected(_, "etcdserver: authentication is not enabled") {
-                // As in etcdctl, continue without a token.
-            } catch let failure as CallError {
-                throw CommandError(v3: failure.description, status: CommandError.badConnection)
-            }
-            return authorized
-        }
-
-        /// Returns the endpoints in the domain's SRV records. Insecure ones are dropped unless `--insecure-discovery` is true.
-        private func discoveredEndpoints() async throws -> [String] {
-            guard let domain = options.discoveryDomain else { return [] }
-            let (find, name) = (context.findTargets, options.discoveryName)
-            let found: [ServiceDiscovery.Target]
-            do {
-                // The DNS lookup blocks.
-                found = try await NIOThreadPool.singleton.runIfActive { try find(domain, name) }
-            } catch let failure as ServiceDiscovery.ServiceDiscoveryError {
-                throw CommandError(v3: failure.description)
-            }
-            let (accepted, ignored) = ServiceDiscovery.secure(found, allowInsecure: options.isInsecureDiscoveryAllowed)
-            for line in ignored { console.errorLine(line) }
-            return accepted.map(\.url)
         }
     }
 }

@@ -12,16 +12,17 @@ extension V3 {
         @Sendable static func run(_ invocation: Invocation) async throws {
             let flags = invocation.flags
             func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
-            guard invocation.arguments.count == 1 else { throw usageError("make-mirror takes one destination argument") }
+            guard invocation.arguments.count == 1 else { throw CommandError(usage: "make-mirror takes one destination argument") }
             guard !flags.bool("no-dest-prefix") || text("dest-prefix") == nil else {
-                throw usageError("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
+                throw CommandError(usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
             }
             let (tls, scheme) = try Options.tlsConfiguration(
                 certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
                 requiresTLS: !flags.bool("dest-insecure-transport"))
-            let destination = try await invocation.authenticated(
-                invocation.client([try Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls),
-                as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
+            let destination = try await invocation.client(
+                [Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls
+            )
+            .authenticated(as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
             let prefix = Array(flags.string("prefix").utf8)
             let mirror = MirrorSync(
                 source: try await invocation.connect(), destination: destination, prefix: prefix,
@@ -109,7 +110,5 @@ extension V3 {
 
             private func destinationKey(_ key: Data) -> Data { Data(newPrefix) + key.dropFirst(prefix.count) }
         }
-
-        private static func usageError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.badUsage) }
     }
 }
