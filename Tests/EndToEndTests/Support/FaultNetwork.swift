@@ -222,7 +222,8 @@ private final class ProxiedConnection: Sendable {
             if isClosed { return false }
             usleep(5000)
         }
-        return !isClosed && (try? target.socket.send(bytes)) != nil
+        // A cut ends a stall a moment before it closes the connection.
+        return fault() != .cut && !isClosed && (try? target.socket.send(bytes)) != nil
     }
 
     /// Extracts the member ID from the handshake. It follows the preface (16 bytes), the frame header (8), kind, version and
