@@ -162,7 +162,7 @@ struct EtcdImport {
             case .v2(let command, let time):
                 // Since version 3.5, etcd rejects a TTL update of a directory.
                 if command.operation == .update, systemKeys.isVersion35OrLater, try new.isDirectory(command.path) { continue }
-                try new.v2.apply(command, at: time)
+                try new.apply(command, at: time)
             case .v2System(let commands):
                 for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
             case .membership(let change):
