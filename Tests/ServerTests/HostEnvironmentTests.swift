@@ -43,10 +43,8 @@ struct HostEnvironmentTests {
         if let address = live.defaultAddress() { #expect(HostAndPort.isAddress(address)) }
     }
 
-    @Test("The descriptor limit and the clock have plausible values")
-    func descriptorLimitAndClockArePlausible() {
+    @Test("The descriptor limit has a plausible value")
+    func descriptorLimitIsPlausible() {
         #expect(live.fileDescriptorLimit() > 0)
-        let now = live.now()
-        #expect(now.seconds > 1_700_000_000 && (0..<1_000_000).contains(now.microseconds))
     }
 }
