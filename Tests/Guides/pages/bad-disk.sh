@@ -1,0 +1,4 @@
+# shellcheck shell=bash
+corrupt_member
+start_member --initial-corrupt-check
+await grep 'healed from' /var/log/default

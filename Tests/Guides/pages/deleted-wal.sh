@@ -1,0 +1,6 @@
+# shellcheck shell=bash
+start_member
+put_keys
+kill_jobs
+rm /var/lib/etclite/member/log.db-wal
+expect_failure verify

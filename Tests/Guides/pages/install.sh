@@ -1,0 +1,2 @@
+# shellcheck shell=bash
+# The programs are on the path, and no member runs.

@@ -1,0 +1,4 @@
+# shellcheck shell=bash
+start_member
+put_keys
+etclitectl del --prefix /app/

@@ -1,0 +1,3 @@
+# shellcheck shell=bash
+corrupt_member
+expect_failure verify

@@ -1,0 +1,4 @@
+# shellcheck shell=bash
+start_etcd
+put_keys
+stop_member

@@ -1,0 +1,2 @@
+# shellcheck shell=bash
+start_member_on_full_disk
