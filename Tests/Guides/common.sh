@@ -55,13 +55,16 @@ spawn() {
         --listen-peer-urls "$4" --initial-advertise-peer-urls "$4" "${@:5}" >>"/var/log/$2" 2>&1 &
 }
 
+# The cluster version is the last log entry of a start, so the indexes after it are the same in each run.
+await_version() { await prints '"etcdcluster":"3' curl http://127.0.0.1:2379/version; }
+
 # Starts a cluster of one, with further flags.
+# shellcheck disable=SC2120 # The pages pass the flags.
 start_member() {
     spawn etclite default http://127.0.0.1:2379 http://127.0.0.1:2380 --data-dir /var/lib/etclite "$@"
     member=$!
     await etclitectl endpoint health
-    # The cluster version is the last log entry of a start, so the indexes after it are the same in each run.
-    await prints '"etcdcluster":"3' curl http://127.0.0.1:2379/version
+    await_version
 }
 
 stop_member() {
@@ -75,6 +78,7 @@ start_etcd() {
         --initial-cluster default=http://127.0.0.1:2380
     member=$!
     await etcdctl endpoint health
+    await_version
 }
 
 cluster=node-1=http://192.168.0.10:2380,node-2=http://192.168.0.11:2380,node-3=http://192.168.0.12:2380
