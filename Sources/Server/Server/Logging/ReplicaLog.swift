@@ -226,6 +226,10 @@ extension MemberID: ZapValue {
     package var zapJSON: String { description.zapJSON }
 }
 
+extension ClusterID: ZapValue {
+    package var zapJSON: String { description.zapJSON }
+}
+
 extension Index: ZapValue {
     package var zapJSON: String { description }
 }
