@@ -223,6 +223,10 @@ extension GRPCConnection {
 
     func remove(_ call: GRPCCall) {
         calls[call.id] = nil
+        // A dictionary never shrinks by itself, and only the calls in it are charged.
+        if calls.capacity > 512 + 8 * calls.count {
+            calls = Dictionary(uniqueKeysWithValues: calls.lazy.map { ($0.key, $0.value) })
+        }
         if latestCall === call { latestCall = nil }
         if call.deadline != nil { callsWithDeadline -= 1 }
         call.account.close()

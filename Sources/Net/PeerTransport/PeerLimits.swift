@@ -32,6 +32,8 @@ package struct PeerLimits: Sendable {
     package var transferIdleTimeoutSeconds = 60
     /// Time for which both sides keep a snapshot transfer whose connection has broken.
     package var transferResumeSeconds = 30
+    /// False if no peer URL on which this member listens uses TLS. It then checks no peer's certificate, even if it has a CA.
+    package var isPortEncrypted = true
     /// Minimum interval between identical log events about one peer.
     package var logIntervalSeconds = 60
 

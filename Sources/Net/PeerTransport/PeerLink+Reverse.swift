@@ -35,7 +35,8 @@ extension PeerLink {
         guard offers[purpose]?.isHandshaking != true, let url = open?.url ?? urls.randomElement() else { return }
         // The other end will be trusted as if it had passed the checks of the peer port.
         let tls = links.tls.settings
-        guard !tls.verifiesClientCertificate || url.isEncrypted && !tls.trustsAnyServer else { return }
+        let isVerified = url.isEncrypted && !tls.trustsAnyServer
+        if links.limits.isPortEncrypted, tls.verifiesClientCertificate, !isVerified { return }
         let connection = AcceptedConnection(links: links, expecting: member)
         offers[purpose] = connection
         let handshake = Handshake(purpose, from: links.identity, to: member)

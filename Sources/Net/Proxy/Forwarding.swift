@@ -11,7 +11,7 @@ final class Forwarding: MemberConnection.ResponseDelegate {
     private let proxy: ProxyHandler
     private let request: HTTPRequest
     /// Kept only for writes. The body of other requests is never read, and they may last for hours.
-    private let body: ByteBuffer
+    private var body: ByteBuffer
     private let exchange: HTTPExchange
     private let endpoints: [HTTPURL]
     private let start = NIODeadline.now()
@@ -87,6 +87,8 @@ final class Forwarding: MemberConnection.ResponseDelegate {
                 return tryNext()
             }
             hasResponseStarted = true
+            // A stream's request is no longer charged, and is never sent again.
+            body = ByteBuffer()
             proxy.metrics.recordResponse(request.verb, status: UInt16(head.status.code), after: .now() - start)
             if update.isEnd, !isHeadResponse(head) { return respondWhole(head, update.body) }
             startStream(head)

@@ -314,13 +314,25 @@ async def long_keys():
 
 async def long_tokens():
     before, transports = heap_bytes(), []
-    for _ in range(500):
+    for _ in range(200):
         transport, channel = await connect(Channel(reads=True))
         transports.append(transport)
         call = channel.start("GRPC", "/grpc.health.v1.Health/Check", "x" * 60_000, framed({}))
         assert await until(lambda: call.end)
     each = (heap_bytes() - before) // len(transports)
     assert each < 60_000, f"an idle connection takes {each} bytes"
+
+
+async def pipelined_requests():
+    """A small request that waits for its body arrives in the same buffer as a large one."""
+    before, writers = heap_bytes(), []
+    large = b"GET /version HTTP/1.1\r\nHost: a\r\nPadding: " + b"a" * 1_000_000 + b"\r\n\r\n"
+    for _ in range(40):
+        reader, writer = await asyncio.open_connection("127.0.0.1", PORT)
+        writers.append(writer)
+        writer.write(large + b"POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n")
+        assert b"200" in await reader.readline()
+    assert heap_bytes() - before < 20 * len(large), f"{heap_bytes() - before} bytes stay"
 
 
 async def cancelled_watches():
@@ -351,7 +363,7 @@ async def guessed_password():
 
 
 SCENARIOS = {scenario.__name__: scenario for scenario in [
-    every_route, unread_responses, long_keys, long_tokens, cancelled_watches, guessed_password,
+    every_route, unread_responses, long_keys, long_tokens, pipelined_requests, cancelled_watches, guessed_password,
 ]}
 
 

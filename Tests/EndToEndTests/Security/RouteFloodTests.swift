@@ -27,7 +27,7 @@ struct RouteFloodTests {
 
     @Test func honestClientGetsEveryAnswerAndMemberStaysWithin256MiB() throws { try run(["every_route"] + routes) }
 
-    @Test(arguments: ["unread_responses", "long_keys", "long_tokens", "cancelled_watches"])
+    @Test(arguments: ["unread_responses", "long_keys", "long_tokens", "pipelined_requests", "cancelled_watches"])
     func clientHoldsNoMemoryOutsideTheBudget(scenario: String) throws { try run([scenario]) }
 
     @Test func rightPasswordWaitsBehindTheGuessesOfItsHost() throws { try run(["guessed_password"]) }

@@ -28,7 +28,8 @@ struct RequestHeaders {
 
     mutating func add(_ field: HeaderField) {
         bytes += field.size
-        if field.name != .other { keptBytes += field.size }
+        // Invalid UTF-8 grows when it is decoded.
+        if field.name != .other { keptBytes += max(field.size, field.plain.value.utf8.count) }
         switch (field.name, field.value) {
         case (.other, _): break
         case (.method, .isExpected(let isExpected)): isPost = isExpected

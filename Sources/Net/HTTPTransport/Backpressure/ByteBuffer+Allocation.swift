@@ -9,4 +9,10 @@ extension ByteBuffer {
         if storage == 0 { return 0 }
         return (storage > largeBytes && capacity == storage ? max(writerIndex, largeBytes) : storage) + overheadBytes
     }
+
+    /// Like `readSlice`, but copies bytes that would keep a much larger buffer allocated. A request is charged only for its own size.
+    mutating func readKeptSlice(length: Int) -> ByteBuffer? {
+        guard let slice = readSlice(length: length) else { return nil }
+        return storageCapacity > 2 * length + 4096 ? ByteBuffer(bytes: slice.readableBytesView) : slice
+    }
 }

@@ -89,6 +89,8 @@ extension HTTPConnection {
         guard received > HTTPServerLimits.maxUnchargedRequestBytes else { return true }
         if account.isWaiting(for: .request) { return false }
         if received * MemoryAccount.requestCopies <= account[.request] { return true }
+        var request = request
+        request.remoteAddress = remoteAddress
         if account[.request] == 0, let user = listener.responder.knownUser(of: request) { account.identify(as: user) }
         let bytes = if case .bytes(let remaining) = reader { body.readableBytes + remaining } else { 2 * received }
         let isReserved = account.reserve(.request, bytes * MemoryAccount.requestCopies) { [self] in

@@ -84,8 +84,8 @@ extension HTTPConnection {
         case .bytes(let length) where length > listener.limits.maxBodyBytes(of: head.request):
             dispatchTooLarge(head)
         case .bytes(let length):
-            // A small body arrives with its head and is passed on as a slice, without copying.
-            if length <= HTTPServerLimits.maxUnchargedRequestBytes, let whole = withInput({ $0.readSlice(length: length) }) {
+            // A small body arrives with its head and usually needs no copy.
+            if length <= HTTPServerLimits.maxUnchargedRequestBytes, let whole = withInput({ $0.readKeptSlice(length: length) }) {
                 var request = head.request
                 request.body = whole
                 request.bodyState = .complete

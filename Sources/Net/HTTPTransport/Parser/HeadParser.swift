@@ -37,7 +37,7 @@ struct HeadParser {
         }
         searchedBytes = 0
         if length > maxBytes { return .rejected(.headTooLarge) }
-        guard let head = input.readSlice(length: length) else { return .incomplete }
+        guard let head = input.readKeptSlice(length: length) else { return .incomplete }
         do throws(HTTPRequestError) {
             var lines = HeadLines(maxFields: maxFields)
             try lines.read(head.readableBytesUInt8Span)

@@ -133,6 +133,7 @@ extension ServerConfiguration {
     /// As in etcd, the timeouts can only be raised.
     var peerLimits: PeerLimits {
         var limits = PeerLimits()
+        limits.isPortEncrypted = listenPeerURLs.contains(where: \.scheme.isEncrypted)
         limits.idleTimeoutSeconds = max(limits.idleTimeoutSeconds, Int(settings.duration("raft-read-timeout") / 1_000_000_000))
         limits.tcpUserTimeoutMilliseconds = max(
             limits.tcpUserTimeoutMilliseconds, Int(Int32(clamping: settings.duration("raft-write-timeout") / 1_000_000)))

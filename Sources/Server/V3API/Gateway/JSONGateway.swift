@@ -181,7 +181,7 @@ package final class JSONGateway {
             address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
             token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],
             requiresLeader: request.bytes(of: .hasLeader).map { $0 == Array("true".utf8) } ?? false)
-        caller.apiVersion = request.bytes(of: .clientAPIVersion).map { String(decoding: $0, as: UTF8.self) }
+        caller.apiVersion = request.bytes(of: .clientAPIVersion).map { String(decoding: $0.prefix(64), as: UTF8.self) }
         return caller
     }
 
