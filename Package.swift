@@ -183,7 +183,9 @@ let targets: [Target] = [
             "TestDoubles", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
         ]),
-    module("Storage/EtcdFormats", ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", protobuf] + crypto),
+    module(
+        "Storage/EtcdFormats",
+        ["GoCompat", "EtcdProto", "V2Store", "MVCC", "Auth", "Bcrypt", "Codec", "StorageFiles", protobuf] + crypto),
     module(
         "Storage/Recovery",
         [
@@ -196,14 +198,14 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats", "EtcdProto", "V2Store",
-            "Manual", "History", "OperatorText", "Presentation", protobuf, subprocess,
+            "Manual", "History", "OperatorText", "Presentation", "StorageFiles", protobuf, subprocess,
         ]
             + nio),
     module(
         "CLI/InspectCtl",
         [
             "GoCompat", "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto",
-            "Kubernetes", "MVCC", "OperatorText", "Presentation", "Recovery", "StorageFiles", protobuf,
+            "Kubernetes", "MVCC", "OperatorText", "Presentation", "Recovery", "StateStore", "StorageFiles", protobuf,
         ]),
     module(
         "CLI/Recorder",
@@ -217,7 +219,7 @@ let targets: [Target] = [
         dependencies: [
             "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
             "V2Store", "MVCC", "Members", "HTTPTransport", "TLS", "Manual", "History", "Kubernetes", "OperatorText",
-            "Presentation", "Discovery", argumentParser,
+            "Presentation", "InspectCtl", "Discovery", argumentParser,
         ]
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
@@ -290,7 +292,7 @@ let targets: [Target] = [
             "SQLite", "Raft", "V2Store", "MVCC", "Codec",
         ]),
     tests(
-        "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "V2Store", "MVCC", "Auth", "Codec"],
+        "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "StorageFiles", "V2Store", "MVCC", "Auth", "Codec"],
         exclude: ["etcd-3.4.tar.gz"]),
     tests(
         "RecoveryTests",

@@ -1,5 +1,6 @@
 import Foundation
 import MVCC
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store
@@ -93,7 +94,7 @@ struct EtcdFormatTests {
             "", "{", "{}", "[]", #"{"Root":{"Children":{"a":1}}}"#, #"{"Root":{"Value":"\u12"#, #"{"Root":{"Other":[}}"#,
             #"{"Root":{}"#,
         ] {
-            #expect(throws: EtcdFormatError.self) { try V2StoreSnapshot(Array(text.utf8)) }
+            #expect(throws: StorageError.self) { try V2StoreSnapshot(Array(text.utf8)) }
         }
     }
 
@@ -136,9 +137,9 @@ struct EtcdFormatTests {
         let rest = try directory.entries()
         #expect(whole.starts(with: rest) && rest.count < whole.count && !rest.isEmpty, "\(rest)")
         try Data(bytes.prefix(200) + Data(count: 4096)).write(to: URL(fileURLWithPath: directory.log))
-        #expect(throws: EtcdFormatError.self, "the log ends before the snapshot") { try directory.entries() }
+        #expect(throws: StorageError.self, "the log ends before the snapshot") { try directory.entries() }
         try FileManager.default.removeItem(atPath: directory.log)
-        #expect(throws: EtcdFormatError.self, "there are no WAL files") { try directory.entries() }
+        #expect(throws: StorageError.self, "there are no WAL files") { try directory.entries() }
 
         try bytes.write(to: URL(fileURLWithPath: directory.log))
         var snapshot = try Data(contentsOf: URL(fileURLWithPath: directory.snapshot))

@@ -1,6 +1,7 @@
 import EtcdProto
 import Foundation
 import MVCC
+import StorageFiles
 import Testing
 
 @testable import EtcdFormats
@@ -27,7 +28,7 @@ struct EtcdNumberTests {
     func keyWithOutOfRangeNumberIsCorrupt(number: Int64) {
         for (created, version) in [(number, 1), (2, number)] {
             let key = KeyValue(key: [1], created: created, modified: 2, version: version)
-            #expect(throws: EtcdFormatError.self) { try readBack([key]) }
+            #expect(throws: StorageError.self) { try readBack([key]) }
         }
     }
 

@@ -1,4 +1,5 @@
 import Foundation
+import StorageFiles
 import TestSupport
 import Testing
 
@@ -15,7 +16,7 @@ struct LiveBoltCopyTests {
         try Data(beginning + writer.takeOutput().dropFirst(beginning.count)).write(to: URL(fileURLWithPath: path))
     }
 
-    private func keys(of file: BoltFile) throws(EtcdFormatError) -> [Int] {
+    private func keys(of file: BoltFile) throws(StorageError) -> [Int] {
         var (pairs, keys) = (try file.pairs(in: "key"), [Int]())
         while let pair = try pairs.next() { keys.append(pair.key.bigEndian(at: 0) ?? -1) }
         return keys
@@ -37,7 +38,7 @@ struct LiveBoltCopyTests {
     @Test func readThatOverlapsAChangeIsRepeated() throws {
         let directory = try TemporaryDirectory()
         try write(0..<100, to: directory.path + "/db")
-        let found = try LiveBoltCopy.read(directory.path + "/db") { file, attempt throws(EtcdFormatError) in
+        let found = try LiveBoltCopy.read(directory.path + "/db") { file, attempt throws(StorageError) in
             if attempt == 0 { try? write(0..<200, to: directory.path + "/db") }
             return try keys(of: file)
         }

@@ -8,7 +8,7 @@ disk. Each watch stream has several watches, and some read slowly.
 
 Every response must be the model's, and no read may be stale. Each watch must get every event once, in order and with its
 prev_kv, with no revision split and no early progress notification, up to the last revision. At the end, no alarm is raised,
-the members' hashes agree, and `etcliteutl check` passes.
+the members' hashes agree, and `etcliteutl verify` passes.
 """
 import argparse
 import collections

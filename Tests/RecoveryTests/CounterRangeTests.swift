@@ -26,7 +26,7 @@ struct CounterRangeTests {
         #expect(throws: Never.self) { try Backup.inspect(of: scratch("backup")) }
         try connection.execute("UPDATE \(assignment)")
         connection.close()
-        #expect(throws: RecoveryError.self) {
+        #expect(throws: StorageError.self) {
             try Restore(name: nil, peerURLs: nil, token: "t").run(scratch("backup"), into: scratch("restored"))
         }
     }

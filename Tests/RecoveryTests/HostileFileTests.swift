@@ -5,6 +5,7 @@ import RaftLog
 import Recovery
 import SQLite
 import StateStore
+import StorageFiles
 import TestSupport
 import Testing
 import V2Store
@@ -246,7 +247,7 @@ struct HostileFileTests {
         _ = try Backup.make(of: sample.path, to: scratch("b"))
         try edit(scratch("b"), sql)
         let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], token: "t")
-        #expect(throws: RecoveryError.self) { try restore.run(scratch("b"), into: scratch("n")) }
+        #expect(throws: StorageError.self) { try restore.run(scratch("b"), into: scratch("n")) }
         #expect(!FileManager.default.fileExists(atPath: scratch("n")))
         #expect(!FileManager.default.fileExists(atPath: scratch("n.partial")))
     }

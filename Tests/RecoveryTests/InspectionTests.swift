@@ -1,6 +1,10 @@
 import Foundation
+import History
+import OperatorText
+import Presentation
 import Raft
 import Recovery
+import StorageFiles
 import Testing
 import V2Store
 
@@ -54,7 +58,7 @@ struct InspectionTests {
         var listed: [TreePath] = []
         try listing.visit(.root, recursive: false, hidden: false) { path, _ in listed.append(path) }
         #expect(listed == sample.model.table.children(of: .root).map(\.path).filter { !$0.isHidden })
-        #expect(throws: RecoveryError.self) {
+        #expect(throws: StorageError.self) {
             try listing.visit(TreePath("/nothing"), recursive: false, hidden: false) { _, _ in }
         }
     }
@@ -68,7 +72,7 @@ struct InspectionTests {
         #expect(try DirectoryStatus(sample.path).stateHash == sample.hash)
         let compacted = try SampleDirectory(scratch("cut"), .init(compactedUpTo: 100))
         try FileManager.default.removeItem(atPath: compacted.directory.stateDatabase)
-        #expect(throws: RecoveryError.self) { try DirectoryStatus(compacted.path) }
+        #expect(throws: StorageError.self) { try DirectoryStatus(compacted.path) }
     }
 
     @Test("The log listing filters by index, key and time")
@@ -101,21 +105,24 @@ struct InspectionTests {
 
     @Test("Timestamps round-trip through RFC 3339")
     func timestampsRoundTripThroughRFC3339() {
-        #expect(TimestampFormat.format(0) == "1970-01-01T00:00:00.000000000Z")
-        #expect(TimestampFormat.format(1_709_210_096_123_456_789) == "2024-02-29T12:34:56.123456789Z")
-        #expect(TimestampFormat.format(-1) == "1969-12-31T23:59:59.999999999Z")
-        for time in [Int64.min, .max, 0, 951_782_400_000_000_000] where time > .min / 2 {
-            #expect(TimestampFormat.parse(TimestampFormat.format(time), now: 0) == time)
+        func parse(_ text: String, now: Int64) -> Int64? {
+            if case .time(let time)? = try? Moment(parsing: text, now: now) { time } else { nil }
         }
-        _ = TimestampFormat.format(.min)
-        #expect(TimestampFormat.parse("2024-02-29", now: 0) == 1_709_164_800_000_000_000)
-        #expect(TimestampFormat.parse("2024-02-29T12:00:00+02:00", now: 0) == 1_709_200_800_000_000_000)
-        #expect(TimestampFormat.parse("2h30m", now: 9_000_000_000_000) == 0)
-        #expect(TimestampFormat.parse("2h30m ago", now: 9_000_000_000_000) == 0)
+        #expect(TimeText.exact(0) == "unknown")
+        #expect(TimeText.exact(1_709_210_096_123_456_789) == "2024-02-29T12:34:56.123456789Z")
+        #expect(TimeText.exact(-1) == "1969-12-31T23:59:59.999999999Z")
+        for time in [Int64.min, .max, 1, 951_782_400_000_000_000] where time > .min / 2 {
+            #expect(parse(TimeText.exact(time), now: 0) == time)
+        }
+        _ = TimeText.exact(.min)
+        #expect(parse("2024-02-29", now: 0) == 1_709_164_800_000_000_000)
+        #expect(parse("2024-02-29T12:00:00+02:00", now: 0) == 1_709_200_800_000_000_000)
+        #expect(parse("2h30m", now: 9_000_000_000_000) == 0)
+        #expect(parse("2h30m ago", now: 9_000_000_000_000) == 0)
         for text in [
             "", "x", "5", "5y", "2024-13-01", "9999-01-01", "99999999999999999999s", "2024-02-29T1", "9223372036854775807d",
         ] {
-            #expect(TimestampFormat.parse(text, now: 0) == nil, "\(text)")
+            #expect(parse(text, now: 0) == nil, "\(text)")
         }
     }
 
@@ -128,10 +135,7 @@ struct InspectionTests {
                 return "opened"
             } catch {
                 guard error.description.contains(path) else { return error.description }
-                switch error {
-                case .inaccessible: return "inaccessible"
-                case .rejected, .newerFormat: return "rejected"
-                }
+                return error.isIOFailure ? "inaccessible" : "rejected"
             }
         }
         #expect(kind(scratch("missing")) == "inaccessible")

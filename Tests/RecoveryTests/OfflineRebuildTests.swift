@@ -35,9 +35,9 @@ struct OfflineRebuildTests {
         let sample = try SampleDirectory(scratch("d"))
         try MarkerFile.diverged.create(in: sample.directory)
         let errors = [
-            #expect(throws: RecoveryError.self) { _ = try Backup.make(of: sample.path, to: scratch("backup")) },
-            #expect(throws: RecoveryError.self) { _ = try Backup.make(ofStateIn: sample.path, to: scratch("backup")) },
-            #expect(throws: RecoveryError.self) { _ = try EtcdExport.run(sample.path, to: scratch("backup")) },
+            #expect(throws: StorageError.self) { _ = try Backup.make(of: sample.path, to: scratch("backup")) },
+            #expect(throws: StorageError.self) { _ = try Backup.make(ofStateIn: sample.path, to: scratch("backup")) },
+            #expect(throws: StorageError.self) { _ = try EtcdExport.run(sample.path, to: scratch("backup")) },
         ]
         #expect(errors.allSatisfy { $0?.description.contains("back up another member") == true }, "\(errors)")
         #expect(!FileOperations.exists(scratch("backup")))
@@ -79,8 +79,8 @@ struct OfflineRebuildTests {
         ).save()
         #expect(hot.applied.index == 260)
         #expect(try #require(FileManager.default.contents(atPath: scratch("hot")))[18...19] == Data([1, 1]))
-        #expect(throws: RecoveryError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
-        #expect(throws: RecoveryError.self) { try Backup.make(of: sample.path, to: sample.directory.stateDatabase) }
+        #expect(throws: StorageError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
+        #expect(throws: StorageError.self) { try Backup.make(of: sample.path, to: sample.directory.stateDatabase) }
     }
 
     @Test("A restored directory has new IDs and the same keys and indexes, and old watchers get error 401")
@@ -119,8 +119,8 @@ struct OfflineRebuildTests {
         #expect(bumped.identity.member != report.identity.member)
         #expect(try KeyListing(scratch("other")).index == sample.model.index + 1000)
         other.indexBump = .max
-        #expect(throws: RecoveryError.self) { try other.run(scratch("b"), into: scratch("far")) }
-        #expect(throws: RecoveryError.self) { try restore.run(scratch("b"), into: scratch("n")) }
+        #expect(throws: StorageError.self) { try other.run(scratch("b"), into: scratch("far")) }
+        #expect(throws: StorageError.self) { try restore.run(scratch("b"), into: scratch("n")) }
         #expect(!FileManager.default.fileExists(atPath: scratch("far.partial")))
     }
 
@@ -153,9 +153,9 @@ struct OfflineRebuildTests {
         try expectSameTree(scratch("n"), early)
         #expect(try DirectoryStatus(scratch("n")).last == 120)
         #expect(try Replay(to: 280).run(sample.path, into: scratch("m")).isSameAsSource == true)
-        #expect(throws: RecoveryError.self) { try Replay(to: 0).run(sample.path, into: scratch("zero")) }
-        #expect(throws: RecoveryError.self) { try Replay(to: 301).run(sample.path, into: scratch("o")) }
-        #expect(throws: RecoveryError.self) { try Replay(to: .max).run(sample.path, into: scratch("o")) }
+        #expect(throws: StorageError.self) { try Replay(to: 0).run(sample.path, into: scratch("zero")) }
+        #expect(throws: StorageError.self) { try Replay(to: 301).run(sample.path, into: scratch("o")) }
+        #expect(throws: StorageError.self) { try Replay(to: .max).run(sample.path, into: scratch("o")) }
     }
 
     @Test("A replay rebuilds a corrupt state database")
@@ -178,8 +178,8 @@ struct OfflineRebuildTests {
         #expect(report.state.hash == sample.hash)
         #expect(try Check.run(scratch("n")).findings == [])
         try expectSameTree(scratch("n"), sample)
-        #expect(throws: RecoveryError.self) { try Replay(to: 250).run(sample.path, into: scratch("m")) }
-        #expect(throws: RecoveryError.self) { try Replay(to: 100).run(sample.path, into: scratch("m")) }
+        #expect(throws: StorageError.self) { try Replay(to: 250).run(sample.path, into: scratch("m")) }
+        #expect(throws: StorageError.self) { try Replay(to: 100).run(sample.path, into: scratch("m")) }
         #expect(!FileManager.default.fileExists(atPath: scratch("m.partial")))
     }
 
@@ -201,7 +201,7 @@ struct OfflineRebuildTests {
         try expectSameTree(scratch("n"), sample)
         #expect(try Check.run(scratch("n")).findings == [])
         #expect(try start(scratch("n")).applier.tree.index == sample.model.index)
-        #expect(throws: RecoveryError.self) { try Compaction.run(sample.path, into: scratch("n")) }
+        #expect(throws: StorageError.self) { try Compaction.run(sample.path, into: scratch("n")) }
         #expect(try Compaction.run(sample.path, into: scratch("below/missing/parents")).state.hash == sample.hash)
     }
 
@@ -217,7 +217,7 @@ struct OfflineRebuildTests {
         #expect(!files.fileExists(atPath: scratch("n.partial")))
         try files.createDirectory(atPath: scratch("m.partial"), withIntermediateDirectories: true)
         _ = files.createFile(atPath: scratch("m.partial/mine"), contents: Data("keep".utf8))
-        #expect(throws: RecoveryError.self) { try Compaction.run(sample.path, into: scratch("m")) }
+        #expect(throws: StorageError.self) { try Compaction.run(sample.path, into: scratch("m")) }
         #expect(files.contents(atPath: scratch("m.partial/mine")) == Data("keep".utf8))
     }
 
@@ -233,12 +233,12 @@ struct OfflineRebuildTests {
             try incoming.append(Array(bytes.dropFirst(1000)))
             return try incoming.finish(stateHash: hash)
         }
-        #expect(throws: RecoveryError.self) { try receive(Array(bytes.dropLast(4096)), nil) }
-        #expect(throws: RecoveryError.self) { try receive(bytes, "another hash") }
-        #expect(throws: RecoveryError.self) { try receive([], nil) }
+        #expect(throws: StorageError.self) { try receive(Array(bytes.dropLast(4096)), nil) }
+        #expect(throws: StorageError.self) { try receive(bytes, "another hash") }
+        #expect(throws: StorageError.self) { try receive([], nil) }
         #expect(Set(try FileManager.default.contentsOfDirectory(atPath: scratch.path)) == ["b", "d"])
         #expect(try receive(bytes, manifest.stateHash) == manifest)
-        #expect(throws: RecoveryError.self) { try IncomingBackup(to: scratch("c")) }
+        #expect(throws: StorageError.self) { try IncomingBackup(to: scratch("c")) }
     }
 
     @Test("An existing backup is replaced only by a complete new one")
@@ -252,7 +252,7 @@ struct OfflineRebuildTests {
             try incoming.append(bytes)
             return try incoming.finish()
         }
-        #expect(throws: RecoveryError.self) { try receive(Array(bytes.dropLast(4096))) }
+        #expect(throws: StorageError.self) { try receive(Array(bytes.dropLast(4096))) }
         #expect(FileManager.default.contents(atPath: scratch("c")) == Data("the last one".utf8))
         #expect(try receive(bytes) == manifest)
         #expect(FileManager.default.contents(atPath: scratch("c")) == Data(bytes))
@@ -266,11 +266,11 @@ struct OfflineRebuildTests {
         var bytes = [UInt8](try #require(FileManager.default.contents(atPath: wal)))
         bytes[20_000] ^= 4
         #expect(FileManager.default.createFile(atPath: wal, contents: Data(bytes)))
-        let error = #expect(throws: RecoveryError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
+        let error = #expect(throws: StorageError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
         #expect(error?.description.contains("etcliteutl salvage") == true, "\(error?.description ?? "")")
         let manifest = try Backup.make(ofStateIn: sample.path, to: scratch("b"))
         #expect(manifest.applied.index == 260 && manifest.member == SampleDirectory.member)
         try FileManager.default.removeItem(atPath: wal)
-        #expect(throws: RecoveryError.self) { try Replay().run(sample.path, into: scratch("r")) }
+        #expect(throws: StorageError.self) { try Replay().run(sample.path, into: scratch("r")) }
     }
 }

@@ -79,13 +79,13 @@ struct UncommittedTailTests {
         let source = try deposedLeader()
         _ = try source.directory.openForServing()
         defer { source.directory.unlock() }
-        #expect(throws: RecoveryError.self) { try Compaction.run(source.path, into: scratch("compacted")) }
-        #expect(throws: RecoveryError.self) { try Replay().run(source.path, into: scratch("replayed")) }
+        #expect(throws: StorageError.self) { try Compaction.run(source.path, into: scratch("compacted")) }
+        #expect(throws: StorageError.self) { try Replay().run(source.path, into: scratch("replayed")) }
     }
 
     @Test func replayToAnIndexStartsNewCluster() throws {
         let source = try deposedLeader()
-        #expect(throws: RecoveryError.self) { try Replay(to: 6).run(source.path, into: scratch("new")) }
+        #expect(throws: StorageError.self) { try Replay(to: 6).run(source.path, into: scratch("new")) }
         _ = try Replay(to: 4).run(source.path, into: scratch("new"))
         let status = try DirectoryStatus(scratch("new"))
         #expect(status.identity.cluster != Fixture.identity.cluster && status.identity.member != Fixture.identity.member)

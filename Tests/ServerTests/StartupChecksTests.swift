@@ -15,6 +15,18 @@ struct StartupChecksTests {
         #expect(outcome.notices.contains { $0.contains("compacts nothing in revision mode") })
     }
 
+    @Test func onlyOurOwnDurationsAcceptDays() {
+        let results = [
+            LaunchResult(["--history-retention=30d"]), LaunchResult([], environment: ["ETCD_HISTORY_RETENTION": "30d"]),
+            LaunchResult(["--config-file=c"], hostEnvironment: .memory(files: ["c": "history-retention: 30d"])),
+        ]
+        for result in results { #expect(result.code == nil && result.configuration.history.retention == 2_592_000_000_000_000) }
+        for option in OptionTable.all where [.duration, .durationWithDays].contains(option.kind) {
+            let isAccepted = LaunchResult(["--archive-dir=a", "--\(option.name)=1d"]).code == nil
+            #expect(isAccepted == OptionTable.ownNames.contains(option.name), "\(option.name)")
+        }
+    }
+
     @Test func skipCheckStageTurnsV2OffAndToleratesItsKeys() {
         let outcome = LaunchResult(["--v2-deprecation=write-only-skip-check"])
         #expect(outcome.code == nil && !outcome.configuration.enableV2 && !outcome.configuration.forbidsV2Keys)

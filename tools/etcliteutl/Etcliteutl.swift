@@ -1,6 +1,8 @@
 import ArgumentParser
+import History
 import Manual
 import Recovery
+import StorageFiles
 
 /// Runs one etcliteutl command line. It stays on the main thread, where SIGPIPE is not blocked.
 ///
@@ -15,8 +17,12 @@ import Recovery
             try command.run()
         }
         return 0
-    } catch let error as RecoveryError {
-        Output.fail(error)
+    } catch let error as StorageError {
+        Output.standardError("etcliteutl: \(error)")
+        return error.isIOFailure ? 2 : 1
+    } catch let error as HistoryError {
+        Output.standardError("etcliteutl: \(StorageError(error))")
+        return 1
     } catch let code as ExitCode {
         return code.rawValue
     } catch {
@@ -42,11 +48,9 @@ struct Etcliteutl: ParsableCommand {
             """,
         version: "etcliteutl version: \(BuildVersion.etclite)\nGit SHA: \(BuildVersion.commit)",
         subcommands: [
-            StatusCommand.self, LogCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
-            UsageCommand.self, CheckCommand.self, BackupCommand.self,
-            VerifyCommand.self, PruneCommand.self,
-            RestoreCommand.self, ExportCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self,
+            StatusCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self, UsageCommand.self,
+            LogCommand.self, UICommand.self, VerifyCommand.self, BackupCommand.self, RestoreCommand.self, ExportCommand.self,
+            PruneCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, RecordCommand.self,
             CompletionCommand.self,
-            UICommand.self, RecordCommand.self,
         ])
 }

@@ -27,7 +27,7 @@ enum StandardStreams {
 
     /// The file has no name while it is sent, so a broken pipe, which ends the process, leaves no copy behind.
     private static func makeUnlinkedFile<Value>(_ make: (String) async throws -> Value) async throws -> (Value, Int32) {
-        let scratch = try scratchDirectory(in: nil)
+        let scratch = try ScratchDirectory(prefix: nil)
         defer { withExtendedLifetime(scratch) {} }
         let value = try await make(scratch.path + "/backup.db")
         let file = open(scratch.path + "/backup.db", O_RDONLY | O_CLOEXEC)
@@ -43,7 +43,7 @@ enum StandardStreams {
         guard isatty(STDIN_FILENO) == 0 else {
             throw ValidationError("a backup is not read from a terminal; redirect standard input, or name a file")
         }
-        let scratch = try scratchDirectory(in: directory)
+        let scratch = try ScratchDirectory(prefix: directory.map { $0 + "/etclite" })
         defer { withExtendedLifetime(scratch) {} }
         let path = scratch.path + "/standard-input"
         let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
@@ -53,11 +53,7 @@ enum StandardStreams {
         return try body(path)
     }
 
-    private static func scratchDirectory(in directory: String?) throws(RecoveryError) -> ScratchDirectory {
-        do { return try ScratchDirectory(prefix: directory.map { $0 + "/etclite" }) } catch { throw RecoveryError(error) }
-    }
-
-    private static func copy(from source: Int32, to target: Int32, _ operation: String) throws(RecoveryError) -> Int {
+    private static func copy(from source: Int32, to target: Int32, _ operation: String) throws(StorageError) -> Int {
         var (buffer, total) = ([UInt8](repeating: 0, count: 1 << 18), 0)
         while true {
             let count = read(source, &buffer, buffer.count)
@@ -70,7 +66,7 @@ enum StandardStreams {
         }
     }
 
-    private static func failure(_ operation: String, _ code: Int32 = errno) -> RecoveryError {
-        .inaccessible("\(operation): \(FileOperations.errorText(code))")
+    private static func failure(_ operation: String, _ code: Int32 = errno) -> StorageError {
+        .failed("\(operation): \(FileOperations.errorText(code))")
     }
 }

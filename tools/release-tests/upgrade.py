@@ -272,7 +272,7 @@ class RollingUpgrade:
         a, b, c = self.members
         step("the old program reads what the new one backs up and restores")
         expected = dict(self.load.acknowledged)
-        run(NEW / "etcliteutl", "backup", "--endpoint", a.url, WORK / "before.db")
+        run(NEW / "etcliteutl", "backup", "--endpoints", a.url, WORK / "before.db")
         restore("from-backup", NEW, OLD, [WORK / "before.db"], expected)
         step("back; an old member gets the snapshot of a new one")
         a.stop()

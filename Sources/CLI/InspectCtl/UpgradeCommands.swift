@@ -54,7 +54,7 @@ extension Inspect.UpgradeReport {
             let cells = [member.id, member.name, member.release ?? "not connected", member.latestFormat.map { "\($0)" } ?? "-"]
             return cells.map { SafeText.printable($0) }
         }
-        return ColumnLayout.text([["MEMBER", "NAME", "RELEASE", "LATEST FORMAT"]] + rows)
+        return ColumnLayout.text([["MEMBER", "NAME", "RELEASE", "LATEST FORMAT"]] + rows, isRightAligned: true)
     }
 
     fileprivate var summary: String {
@@ -65,17 +65,9 @@ extension Inspect.UpgradeReport {
     }
 
     fileprivate var json: JSONValue {
-        let list = members.map { member in
-            let fields: [JSONField] = [
-                ("id", JSONValue(member.id)), ("name", JSONValue(member.name)), ("release", member.release.map { JSONValue($0) }),
-                ("latestFormat", member.latestFormat.map { JSONValue($0) }),
-            ]
-            return JSONValue(fields: fields)
+        let list: [JSONValue] = members.map {
+            ["id": $0.id, "name": $0.name, "release": $0.release, "latestFormat": $0.latestFormat]
         }
-        let fields: [JSONField] = [
-            ("format", JSONValue(format)), ("target", JSONValue(target)), ("members", .array(list)),
-            ("obstacles", .array(obstacles.map { JSONValue($0) })),
-        ]
-        return JSONValue(fields: fields)
+        return ["format": format, "target": target, "members": list, "obstacles": obstacles]
     }
 }

@@ -15,9 +15,12 @@ package struct ChangeFilter {
     private let users: [[UInt8]]
     private let excluded: [KeySelection]
 
-    /// - Parameter actions: Each is a name, or several that are separated by commas.
-    package init(actions: [String], users: [String], excluded: [KeySelection]) throws(UnknownAction) {
-        (self.users, self.excluded) = (users.map { Array($0.utf8) }, excluded)
+    /// - Parameters:
+    ///   - actions: Each is a name, or several that are separated by commas.
+    ///   - excluded: Prefixes, in either store.
+    package init(actions: [String], users: [String], excluded: [String]) throws(UnknownAction) {
+        self.users = users.map { Array($0.utf8) }
+        self.excluded = excluded.flatMap { KeySpace.allCases.map(KeyArgument($0, isPrefix: true).keys) }
         for name in actions.flatMap({ $0.split(separator: ",", omittingEmptySubsequences: false) }) {
             guard let action = ChangeAction.allCases.first(where: { $0.name == name }) else {
                 throw UnknownAction(name: String(name))
@@ -30,7 +33,7 @@ package struct ChangeFilter {
 
     package func includes(_ change: KeyChange) -> Bool {
         (actions.isEmpty || actions.contains(change.action)) && (users.isEmpty || users.contains(Self.user(of: change)))
-            && !excluded.contains { $0.contains(change.key) }
+            && !excluded.contains { $0.space == change.space && $0.contains(change.key) }
     }
 
     /// Without a user, the name in the client's certificate, which is recorded after its address.

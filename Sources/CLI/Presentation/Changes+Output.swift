@@ -27,22 +27,18 @@ extension ChangeAction {
 
 extension KeyState {
     /// The value and the counters, under the names that the key's API gives them.
-    package func jsonFields(in space: KeySpace) -> [JSONField] {
-        let contents: [JSONField] =
-            if isDirectory { [("dir", .bool(true))] } else if ValueDisplay.isSecret(value) { [("hidden", .bool(true))] } else {
-                JSONValue.fields("value", bytes: value)
-            }
+    package func json(in space: KeySpace) -> JSONValue {
+        let contents: JSONValue = isDirectory ? ["dir": true] : .contents(value)
         switch space {
         case .v2:
-            return contents + [
-                ("createdIndex", JSONValue(created)), ("modifiedIndex", JSONValue(modified)),
-                ("expiration", expirationTime.flatMap(TimeText.json)),
-            ]
+            return contents.adding([
+                "createdIndex": created, "modifiedIndex": modified, "expiration": expirationTime.flatMap(TimeText.json),
+            ])
         case .v3:
-            return contents + [
-                ("createRevision", JSONValue(created)), ("modRevision", JSONValue(modified)), ("version", JSONValue(version)),
-                ("lease", lease == 0 ? nil : JSONValue(GoFormat.lease(lease))),
-            ]
+            return contents.adding([
+                "createRevision": created, "modRevision": modified, "version": version,
+                "lease": lease == 0 ? nil : GoFormat.lease(lease),
+            ])
         }
     }
 }
@@ -67,24 +63,22 @@ extension KeyChange {
     /// The output of `history`. The brief form has no values.
     package func output(isJSON: Bool, isBrief: Bool) -> String {
         guard isBrief else { return isJSON ? json.line : text }
-        return isJSON ? JSONValue(fields: headingFields).line : heading
+        return isJSON ? headingJSON.line : heading
     }
 
-    package var json: JSONValue { JSONValue(fields: jsonFields(before: before)) }
+    package var json: JSONValue { json(before: before) }
 
-    fileprivate func jsonFields(before: KeyState?) -> [JSONField] {
-        func json(_ state: KeyState?) -> JSONValue { state.map { JSONValue(fields: $0.jsonFields(in: space)) } ?? .null }
-        return headingFields + [("before", json(before)), ("after", json(after))]
+    fileprivate func json(before: KeyState?) -> JSONValue {
+        headingJSON.adding([
+            "before": before?.json(in: space) ?? JSONValue.null, "after": after?.json(in: space) ?? JSONValue.null,
+        ])
     }
 
-    var headingFields: [JSONField] {
-        var fields: [JSONField] = [
-            ("api", JSONValue(space.name)), ("index", JSONValue(index)), ("revision", JSONValue(revision)),
-            ("time", TimeText.json(time)),
+    var headingJSON: JSONValue {
+        [
+            "api": space.name, "index": index, "revision": revision, "time": TimeText.json(time),
+            "user": user.map(JSONBytes.init), "client": JSONValue.string(client), "action": action.name, "key": JSONBytes(key),
         ]
-        if let user { fields += JSONValue.fields("user", bytes: user) }
-        fields += [("client", .string(client)), ("action", JSONValue(action.name))]
-        return fields + JSONValue.fields("key", bytes: key)
     }
 }
 
@@ -94,10 +88,9 @@ extension KeyDifference {
 
     /// One line with the kind, key and values. A diff follows if a value is long.
     package var text: String {
-        let padding = String(repeating: " ", count: max(0, 7 - kind.count))
-        return Transition(from: before, to: after).text(heading: "\(kind)\(padding)  \(KeyFormat.format(key))")
+        Transition(from: before, to: after).text(heading: ColumnLayout.padded(kind, to: 7) + "  " + KeyFormat.format(key))
     }
 
     /// The fields of the key's last change, with `change` for the kind and the state before its first change as `before`.
-    package var json: JSONValue { JSONValue(fields: [("change", JSONValue(kind))] + last.jsonFields(before: before)) }
+    package var json: JSONValue { (["change": kind] as JSONValue).adding(last.json(before: before)) }
 }

@@ -34,7 +34,7 @@ struct DisplayLines {
                 .joined(separator: " ")
             let letters = String(decoding: row.map { $0 >= 0x20 && $0 < 0x7f ? $0 : UInt8(ascii: ".") }, as: UTF8.self)
             let offset = GoFormat.hex(UInt64(binary.count - rest.count), width: 6)
-            add(offset + "  " + digits + String(repeating: " ", count: 37 - digits.utf8.count) + letters)
+            add(offset + "  " + ColumnLayout.padded(digits, to: 37) + letters)
             rest = rest.dropFirst(16)
         }
     }

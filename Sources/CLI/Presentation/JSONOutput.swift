@@ -2,19 +2,64 @@ import GoCompat
 import Kubernetes
 import OperatorText
 
-/// One member of a JSON object that is being built. A nil value omits it.
-package typealias JSONField = (name: String, value: JSONValue?)
+/// A value that the tools print as JSON.
+package protocol JSONConvertible {
+    var json: JSONValue { get }
+}
+
+extension JSONConvertible where Self: BinaryInteger {
+    package var json: JSONValue { JSONValue(self) }
+}
+
+extension Int: JSONConvertible {}
+extension Int64: JSONConvertible {}
+extension UInt32: JSONConvertible {}
+extension UInt64: JSONConvertible {}
+
+extension Bool: JSONConvertible {
+    package var json: JSONValue { .bool(self) }
+}
+
+extension String: JSONConvertible {
+    package var json: JSONValue { JSONValue(self) }
+}
+
+extension Array: JSONConvertible where Element: JSONConvertible {
+    package var json: JSONValue { .array(map { $0.json }) }
+}
+
+/// A byte string as text. If it is not valid UTF-8, its member `NAME` is followed by `NAMEBase64`, so that nothing is lost.
+package struct JSONBytes: JSONConvertible {
+    fileprivate let bytes: [UInt8]
+
+    package init(_ bytes: [UInt8]) { self.bytes = bytes }
+
+    package var json: JSONValue { .string(bytes) }
+}
 
 /// Construction and printing of the tools' JSON output.
-extension JSONValue {
-    package init(fields: [JSONField]) {
-        self = .object(fields.compactMap { field in field.value.map { (Array(field.name.utf8), $0) } })
+extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
+    /// An object with its members in this order. A nil value omits its member.
+    package init(dictionaryLiteral fields: (String, (any JSONConvertible)?)...) {
+        var members: [Member] = []
+        for case (let name, let value?) in fields {
+            members.append((Array(name.utf8), value.json))
+            if let bytes = (value as? JSONBytes)?.bytes, !SafeText.isUTF8(bytes[...]) {
+                members.append((Array("\(name)Base64".utf8), JSONValue(base64: bytes)))
+            }
+        }
+        self = .object(members)
     }
 
-    /// The lossless form of a byte string: `NAME` as text, and also `NAMEBase64` if the bytes are not valid UTF-8.
-    package static func fields(_ name: String, bytes: [UInt8]) -> [JSONField] {
-        [(name, .string(bytes)), (name + "Base64", SafeText.isUTF8(bytes[...]) ? nil : JSONValue(base64: bytes))]
+    /// The member for a key's value, or `hidden` for a Kubernetes Secret.
+    package static func contents(_ value: [UInt8]) -> JSONValue {
+        ValueDisplay.isSecret(value) ? ["hidden": true] : ["value": JSONBytes(value)]
     }
+
+    package var json: JSONValue { self }
+
+    /// This object, followed by the members of another.
+    package func adding(_ other: JSONValue) -> JSONValue { .object(members + other.members) }
 
     /// The value on one line that is safe for a terminal.
     package var line: String {

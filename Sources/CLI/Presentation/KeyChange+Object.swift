@@ -16,7 +16,7 @@ extension KeyChange {
             return KubernetesObject(state.value, modRevision: state.modified, options: options)?.tree
                 ?? JSONValue(unreadableReason)
         }
-        return JSONValue(fields: headingFields + [("before", json(before)), ("after", json(after))])
+        return headingJSON.adding(["before": json(before), "after": json(after)])
     }
 
     private var unreadableReason: String {

@@ -1,4 +1,6 @@
 import GoCompat
+import History
+import MVCC
 
 /// Formats and parses v3 keys, which are arbitrary bytes. Printable keys appear as text and all others as `X'00FF'`, as in the
 /// `v3_keys` view.
@@ -25,5 +27,24 @@ package enum KeyFormat {
     private static func unquoted(_ text: [UInt8]) -> [UInt8]? {
         guard text.starts(with: "X'".utf8), text.last == UInt8(ascii: "'"), !text.count.isMultiple(of: 2) else { return nil }
         return Hex.decoded(text.dropFirst(2).dropLast())
+    }
+}
+
+/// A key or a prefix on a command line.
+package struct KeyArgument {
+    private let bytes: [UInt8]
+    package let isPrefix: Bool
+
+    package init(_ text: String, isPrefix: Bool) {
+        bytes = KeyFormat.parse(text)
+        self.isPrefix = isPrefix
+    }
+
+    /// In v2, `foo`, `/foo` and `/foo/` are the same key, and a prefix selects a node and its descendants.
+    package func keys(in space: KeySpace) -> KeySelection {
+        guard space == .v2 else { return isPrefix ? KeySelection(.v3, prefix: bytes) : KeySelection(.v3, KeyRange(bytes)) }
+        let cleaned = GoText.cleaned(path: bytes)
+        let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
+        return isPrefix ? KeySelection(subtree: path) : KeySelection(.v2, KeyRange(path))
     }
 }

@@ -14,11 +14,8 @@ extension ObjectKey {
     /// For example `deployments web -n shop`.
     package var argumentText: String { SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8) }
 
-    fileprivate var fields: [JSONField] {
-        [
-            ("resource", JSONValue(qualifiedResource)), ("namespace", namespace.isEmpty ? nil : JSONValue(namespace)),
-            ("name", JSONValue(name)),
-        ]
+    fileprivate var json: JSONValue {
+        ["resource": qualifiedResource, "namespace": namespace.isEmpty ? nil : namespace, "name": name]
     }
 }
 
@@ -49,11 +46,11 @@ extension Burst {
     package var text: String { "\(first.timeText)  \(deletions.keys.countsText)" + (isUndone ? ", restored" : "") }
 
     package func json(command: String) -> JSONValue {
-        JSONValue(fields: [
-            ("time", TimeText.json(first.time)), ("objects", JSONValue(objectCount)),
-            ("counts", JSONValue(fields: counts.map { ($0.resource, JSONValue($0.count)) })), ("command", JSONValue(command)),
-            ("deletions", .array(deletions.map(\.json))),
-        ])
+        [
+            "time": TimeText.json(first.time), "objects": objectCount,
+            "counts": JSONValue.object(counts.map { (Array($0.resource.utf8), $0.count.json) }), "command": command,
+            "deletions": deletions.map(\.json),
+        ]
     }
 }
 
@@ -69,12 +66,10 @@ extension Deletion {
     }
 
     package var json: JSONValue {
-        let details: [JSONField] = [
-            ("time", TimeText.json(root.change.time)), ("index", JSONValue(root.change.index)), ("state", JSONValue(state)),
-            ("with", JSONValue(fields: counts.map { ($0.resource, JSONValue($0.count)) })),
-            ("orphaned", JSONValue(orphans.count)),
-        ]
-        return JSONValue(fields: root.node.key.fields + details)
+        root.node.key.json.adding([
+            "time": TimeText.json(root.change.time), "index": root.change.index, "state": state,
+            "with": JSONValue.object(counts.map { (Array($0.resource.utf8), $0.count.json) }), "orphaned": orphans.count,
+        ])
     }
 }
 
@@ -131,15 +126,12 @@ extension UndeletePlan.Item {
     package func text(caveat: String?) -> String {
         let (status, reason) = outcome
         let notes = [reason, caveat.map { "WARNING: " + $0 }].compactMap { $0 }.joined(separator: "; ")
-        return status + String(repeating: " ", count: 10 - status.count) + key.argumentText
+        return ColumnLayout.padded(status, to: 10) + key.argumentText
             + (notes.isEmpty ? "" : "  " + SafeText.escaped(notes.utf8))
     }
 
     package func json(caveat: String?) -> JSONValue {
-        let details: [(String, String?)] = [
-            ("uid", node.metadata?.uid), ("status", outcome.status), ("reason", outcome.reason), ("warning", caveat),
-        ]
-        return JSONValue(fields: key.fields + details.map { name, text in (name, text.map { JSONValue($0) }) })
+        key.json.adding(["uid": node.metadata?.uid, "status": outcome.status, "reason": outcome.reason, "warning": caveat])
     }
 }
 

@@ -1,22 +1,6 @@
 import GoCompat
 import History
 
-/// Aligns rows in columns.
-package enum ColumnLayout {
-    /// All columns but the last are aligned to the right. The last one is for names of any length.
-    package static func text(_ rows: [[String]]) -> String {
-        var widths: [Int] = []
-        for row in rows {
-            widths += repeatElement(0, count: max(0, row.count - widths.count))
-            for (column, cell) in row.enumerated() { widths[column] = max(widths[column], cell.count) }
-        }
-        return rows.map { row in
-            let cells = zip(row.dropLast(), widths).map { String(repeating: " ", count: $1 - $0.count) + $0 }
-            return (cells + row.suffix(1)).joined(separator: "  ")
-        }.joined(separator: "\n")
-    }
-}
-
 extension UsageReport {
     /// A table with the largest group first and the total last.
     package var text: String {
@@ -27,13 +11,14 @@ extension UsageReport {
         }
         var rows = [["BYTES", "SHARE", "KEYS", "PREFIX"]] + groups.map { row($0.amount, KeyFormat.format($0.prefix)) }
         if other.keys > 0 { rows.append(row(other, "(other)")) }
-        return ColumnLayout.text(rows + [row(total, "(total)")])
+        return ColumnLayout.text(rows + [row(total, "(total)")], isRightAligned: true)
     }
 
     package var json: JSONValue {
-        func fields(_ amount: Amount) -> [JSONField] { [("keys", JSONValue(amount.keys)), ("bytes", JSONValue(amount.bytes))] }
-        let groups = groups.map { JSONValue(fields: JSONValue.fields("prefix", bytes: $0.prefix) + fields($0.amount)) }
-        let parts: [JSONField] = [("groups", .array(groups)), ("other", JSONValue(fields: fields(other)))]
-        return JSONValue(fields: JSONValue.fields("prefix", bytes: prefix) + fields(total) + parts)
+        let groups: [JSONValue] = groups.map {
+            ["prefix": JSONBytes($0.prefix), "keys": $0.amount.keys, "bytes": $0.amount.bytes]
+        }
+        let other: JSONValue = ["keys": other.keys, "bytes": other.bytes]
+        return ["prefix": JSONBytes(prefix), "keys": total.keys, "bytes": total.bytes, "groups": groups, "other": other]
     }
 }

@@ -4,23 +4,16 @@ import OperatorText
 
 extension TimeText {
     package static func json(_ time: Int64) -> JSONValue? {
-        time == 0 ? nil : JSONValue(RFC3339(nanoseconds: time).text(.nanoseconds))
+        time == 0 ? nil : exact(time).json
     }
 }
 
-extension HistoryPosition {
+extension HistoryPosition: JSONConvertible {
     package var json: JSONValue {
-        JSONValue(fields: [
-            ("index", JSONValue(index)), ("revision", JSONValue(revision)), ("v2Index", JSONValue(keysIndex)),
-            ("time", TimeText.json(time)),
-        ])
+        ["index": index, "revision": revision, "v2Index": keysIndex, "time": TimeText.json(time)]
     }
 }
 
-extension RetainedWindow {
-    package var json: JSONValue { JSONValue(fields: [("start", start.json), ("end", end.json)]) }
-}
-
-extension [RetainedWindow] {
-    package var json: JSONValue { .array(map(\.json)) }
+extension RetainedWindow: JSONConvertible {
+    package var json: JSONValue { ["start": start, "end": end] }
 }

@@ -109,13 +109,11 @@ package final class ClusterRecorder {
             // Without its archiver, a paused recorder gives up none of its history.
             try store.take()?.close()
             text = "\(error)"
-        // From `DirectoryBuilder`, which keeps only the text. The store is closed by then.
-        case RecoveryError.inaccessible(let reason) where reason.hasPrefix(StorageError.diskFull("").description): text = reason
-        case is StorageError, is RecoveryError: throw error
-        case is TLSError where !hasFollowed: throw RecoveryError.rejected("\(error); check --cacert, --cert and --key")
+        case is StorageError: throw error
+        case is TLSError where !hasFollowed: throw StorageError.rejected("\(error); check --cacert, --cert and --key")
         // INVALID_ARGUMENT and PERMISSION_DENIED. Later on, an operator may be in the middle of changing the user.
         case GRPCClient.Failure.status(let code, _) where !hasFollowed && [3, 7].contains(code):
-            throw RecoveryError.rejected("\(text); give a --user who may read all keys")
+            throw StorageError.rejected("\(text); give a --user who may read all keys")
         default: break
         }
         if reportedFailures.count > 100 { reportedFailures = [] }
@@ -131,7 +129,7 @@ package final class ClusterRecorder {
         let opened = try RecordingStore(directory.files, settings.history, report: report)
         guard opened.excluded == settings.excluded else {
             try opened.close()
-            throw RecoveryError.rejected(
+            throw StorageError.rejected(
                 "the recording in \(directory.files.path) excludes \(opened.excluded), and cannot change to \(settings.excluded). "
                     + "It and its archive keep what they have until you delete them. Give the earlier --exclude-prefix flags, "
                     + "or move the directory away to start a new recording")

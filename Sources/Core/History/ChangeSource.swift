@@ -11,8 +11,8 @@ package enum Moment: Equatable, Sendable {
     package static let latest = Moment.time(.max)
 }
 
-/// The counters of the state after one log entry.
-package struct HistoryPosition: Equatable, Sendable {
+/// The counters of the state after one log entry. The plan of a revert stores them under these names.
+package struct HistoryPosition: Codable, Equatable, Sendable {
     package var index: UInt64
     /// The time of the last entry that had one, in nanoseconds since 1970 UTC; 0 if none had.
     package var time: Int64
@@ -28,7 +28,7 @@ package struct HistoryPosition: Equatable, Sendable {
 }
 
 /// A part of the history without gaps: every change after `start`, up to and including `end`.
-package struct RetainedWindow: Equatable, Sendable {
+package struct RetainedWindow: Codable, Equatable, Sendable {
     package var start: HistoryPosition
     package var end: HistoryPosition
 

@@ -104,7 +104,7 @@ package struct KeyState: Hashable, Sendable {
 }
 
 /// The kind of change to a key. The raw values are stored (`changes.action`); never renumber.
-package enum ChangeAction: UInt8, Sendable, CaseIterable {
+package enum ChangeAction: UInt8, Codable, Sendable, CaseIterable {
     case set = 1
     case create = 2
     case update = 3

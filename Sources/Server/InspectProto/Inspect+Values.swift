@@ -1,32 +1,8 @@
 import FoundationEssentials
 import History
 
-/// The JSON forms of the types of `History`.
+/// The JSON forms of the types of `History` that have byte strings, which become base64.
 extension Inspect {
-    package struct Position: Codable, Sendable {
-        private let index: UInt64
-        private let time: Int64
-        private let revision: Int64
-        private let keysIndex: UInt64
-
-        package init(_ position: HistoryPosition) {
-            (index, time, revision, keysIndex) = (position.index, position.time, position.revision, position.keysIndex)
-        }
-
-        package var position: HistoryPosition {
-            HistoryPosition(index: index, time: time, revision: revision, keysIndex: keysIndex)
-        }
-    }
-
-    package struct Window: Codable, Sendable {
-        private let start: Position
-        private let end: Position
-
-        init(_ window: RetainedWindow) { (start, end) = (Position(window.start), Position(window.end)) }
-
-        package var window: RetainedWindow { RetainedWindow(start: start.position, end: end.position) }
-    }
-
     struct State: Codable, Sendable {
         private let value: Data
         private let created: Int64
@@ -61,37 +37,20 @@ extension Inspect {
         private let time: Int64
         private let user: Data?
         private let client: Data
-        private let action: Action
+        private let action: ChangeAction
         private let before: State?
         private let after: State?
 
         package init(_ change: KeyChange) {
             (key, index, revision, time) = (Data(change.key), change.index, change.revision, change.time)
-            (user, client, action) = (change.user.map { Data($0) }, Data(change.client), Action(change.action))
+            (user, client, action) = (change.user.map { Data($0) }, Data(change.client), change.action)
             (before, after) = (change.before.map(State.init), change.after.map(State.init))
         }
 
         package func change(in space: KeySpace) -> KeyChange {
             KeyChange(
                 space: space, key: Array(key), index: index, revision: revision, time: time, user: user.map { Array($0) },
-                client: Array(client), action: action.action, before: before?.state, after: after?.state)
+                client: Array(client), action: action, before: before?.state, after: after?.state)
         }
-    }
-
-    /// The stored number of a `ChangeAction`.
-    private struct Action: Codable, Sendable {
-        let action: ChangeAction
-
-        init(_ action: ChangeAction) { self.action = action }
-
-        init(from decoder: any Decoder) throws {
-            let container = try decoder.singleValueContainer()
-            guard let action = ChangeAction(rawValue: try container.decode(UInt8.self)) else {
-                throw DecodingError.dataCorruptedError(in: container, debugDescription: "unknown action")
-            }
-            self.action = action
-        }
-
-        func encode(to encoder: any Encoder) throws { try action.rawValue.encode(to: encoder) }
     }
 }

@@ -77,8 +77,8 @@ package enum Inspect {
     package struct Status: Codable, Sendable {
         package let origin: Origin
         package let isRecording: Bool
-        package let current: Position
-        package let windows: [Window]
+        package let current: HistoryPosition
+        package let windows: [RetainedWindow]
         /// The errors of segments that cannot be read, and are therefore missing from the windows.
         package let problems: [String]
         /// As in `ArchiverStatus`.
@@ -92,8 +92,8 @@ package enum Inspect {
         ) {
             (allowedBytes, isLimitedBySize) = (archiver.allowedBytes, archiver.isLimitedBySize)
             bytesNeededForBase = archiver.bytesNeededForBase
-            (self.origin, self.isRecording, self.current) = (origin, isRecording, Position(current))
-            (self.windows, self.problems) = (windows.map(Window.init), problems)
+            (self.origin, self.isRecording, self.current) = (origin, isRecording, current)
+            (self.windows, self.problems) = (windows, problems)
         }
     }
 
@@ -203,9 +203,9 @@ package enum Inspect {
         package var reason: Reason
         package var message: String
         /// With `notRetained`.
-        package var windows: [Window]?
+        package var windows: [RetainedWindow]?
         /// With `notYet`.
-        package var current: Position?
+        package var current: HistoryPosition?
         package var unclearTime: UnclearTime?
 
         package init(_ reason: Reason, _ message: String) { (self.reason, self.message) = (reason, message) }
@@ -216,10 +216,10 @@ package enum Inspect {
             switch error {
             case .notRetained(let retained):
                 self.init(.notRetained, "the query reaches beyond the history of this member")
-                windows = retained.map(Window.init)
+                windows = retained
             case .notYet(let last):
                 self.init(.notYet, "the query reaches beyond the last entry")
-                current = Position(last)
+                current = last
             case .unclearTime(let unclear):
                 self.init(.unclearTime, "the time names no single state; name a log index")
                 unclearTime = unclear

@@ -2,15 +2,16 @@ import Auth
 import EtcdProto
 import FoundationEssentials
 import MVCC
+import StorageFiles
 import SwiftProtobuf
 
 /// The v3 users, roles and authentication switch in the buckets `auth`, `authRoles` and `authUsers` of etcd's database.
 enum AuthBuckets {
-    static func read(_ file: BoltFile) throws(EtcdFormatError) -> V3AuthStore {
+    static func read(_ file: BoltFile) throws(StorageError) -> V3AuthStore {
         let flag = try file.value(of: "authEnabled", in: "auth").map(Array.init) ?? [0]
         let revision: UInt64? = try file.value(of: "authRevision", in: "auth").map { $0.bigEndian(at: 0) } ?? 0
         guard flag == [0] || flag == [1], let revision, revision < UInt64(Int64.max) / 2 else {
-            throw .corrupt(file: file.path, location: "bucket auth", reason: "the switch or the revision is not valid")
+            throw .corrupted(file: file.path, location: "bucket auth", reason: "the switch or the revision is not valid")
         }
         let users = try records(in: "authUsers", of: file) { (name, user: Etcdfiles_User) in
             V3User(
@@ -25,11 +26,11 @@ enum AuthBuckets {
 
     private static func records<Message: SwiftProtobuf.Message, Record>(
         in bucket: String, of file: BoltFile, _ convert: (AuthName, Message) -> Record
-    ) throws(EtcdFormatError) -> [Record] {
+    ) throws(StorageError) -> [Record] {
         var (pairs, records, previous) = (try file.pairs(in: bucket), [Record](), AuthName())
         while let pair = try pairs.next() {
             guard previous.lexicographicallyPrecedes(pair.key) else {
-                throw .corrupt(file: file.path, location: "bucket \(bucket)", reason: "the names are not in order")
+                throw .corrupted(file: file.path, location: "bucket \(bucket)", reason: "the names are not in order")
             }
             previous = Array(pair.key)
             records.append(convert(previous, try decode(pair.value, of: file.path)))
@@ -52,7 +53,7 @@ enum AuthBuckets {
     }
 
     /// Writes the three buckets. A hash that is not bcrypt is kept: in etcd it matches no password.
-    static func write(_ store: V3AuthStore, to file: inout BoltFileWriter) throws(EtcdFormatError) {
+    static func write(_ store: V3AuthStore, to file: inout BoltFileWriter) throws(StorageError) {
         if store.isEnabled { file.put(Array("authEnabled".utf8), [1]) }
         file.put(Array("authRevision".utf8), store.revision.bigEndianBytes)
         file.endBucket("auth")

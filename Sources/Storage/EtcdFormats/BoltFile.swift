@@ -1,3 +1,5 @@
+import StorageFiles
+
 /// A reader for bbolt, the database format of etcd's v3 store: buckets of key-value pairs in B+ trees.
 ///
 /// bbolt has no page checksums, so page contents are untrusted. Every offset is bounds-checked. A tree that has more pages than
@@ -27,7 +29,7 @@ package final class BoltFile {
     /// Opens the file. Throws if a running etcd holds its lock.
     ///
     /// - Parameter locks: If false, etcd may be running, and what was read is valid only if `isCurrent` holds afterwards.
-    package init(_ path: String, locks: Bool = true) throws(EtcdFormatError) {
+    package init(_ path: String, locks: Bool = true) throws(StorageError) {
         file = try InputFile(path)
         guard !locks || file.lock() else {
             throw .rejected("etcd is running on \(path); stop it first, or take a snapshot with `etcdctl snapshot save`")
@@ -42,7 +44,7 @@ package final class BoltFile {
             metas.append(meta)
         }
         guard let newest = metas.max(by: { $0.transaction < $1.transaction }) else {
-            throw .corrupt(file: path, location: "both meta pages", reason: "neither is valid")
+            throw .corrupted(file: path, location: "both meta pages", reason: "neither is valid")
         }
         (pageBytes, root, transaction) = (newest.pageBytes, newest.root, newest.transaction)
         bytesInUse = min(Int(clamping: newest.pages), file.bytes / pageBytes) * pageBytes
@@ -79,7 +81,7 @@ package final class BoltFile {
     }
 
     /// Returns the bucket names in order.
-    func buckets() throws(EtcdFormatError) -> [String] {
+    func buckets() throws(StorageError) -> [String] {
         var pairs = Cursor(file: self, try page(root))
         var names: [String] = []
         while let pair = try pairs.next() { if pair.isBucket { names.append(String(decoding: pair.key, as: UTF8.self)) } }
@@ -87,7 +89,7 @@ package final class BoltFile {
     }
 
     /// Returns a cursor over a bucket in key order. The cursor is empty if the bucket does not exist.
-    package func pairs(in bucket: String) throws(EtcdFormatError) -> Cursor {
+    package func pairs(in bucket: String) throws(StorageError) -> Cursor {
         var buckets = Cursor(file: self, try page(root))
         while let pair = try buckets.next() {
             guard pair.isBucket, pair.key.elementsEqual(bucket.utf8) else { continue }
@@ -102,17 +104,17 @@ package final class BoltFile {
     }
 
     /// Returns the value of `key`, found by a linear scan of the bucket.
-    package func value(of key: String, in bucket: String) throws(EtcdFormatError) -> ArraySlice<UInt8>? {
+    package func value(of key: String, in bucket: String) throws(StorageError) -> ArraySlice<UInt8>? {
         var pairs = try pairs(in: bucket)
         while let pair = try pairs.next() { if pair.key.elementsEqual(key.utf8) { return pair.value } }
         return nil
     }
 
-    private func corruption(_ location: String, _ reason: String) -> EtcdFormatError {
-        .corrupt(file: file.path, location: location, reason: reason)
+    private func corruption(_ location: String, _ reason: String) -> StorageError {
+        .corrupted(file: file.path, location: location, reason: reason)
     }
 
-    private func page(_ number: UInt64) throws(EtcdFormatError) -> Page {
+    private func page(_ number: UInt64) throws(StorageError) -> Page {
         guard number > 1, number < UInt64(pageCount) else {
             throw corruption("page \(number)", "the page number is out of range")
         }
@@ -133,7 +135,7 @@ package final class BoltFile {
         let isLeaf: Bool
         let count: Int
 
-        init(_ bytes: ArraySlice<UInt8>, _ file: BoltFile) throws(EtcdFormatError) {
+        init(_ bytes: ArraySlice<UInt8>, _ file: BoltFile) throws(StorageError) {
             guard let flags: UInt16 = bytes.littleEndian(at: 8), let count: UInt16 = bytes.littleEndian(at: 10),
                 flags == 1 || flags == 2
             else {
@@ -175,7 +177,7 @@ package final class BoltFile {
         }
 
         /// Moves a new cursor past all keys up to and including `key`.
-        mutating func skip(through key: ArraySlice<UInt8>) throws(EtcdFormatError) {
+        mutating func skip(through key: ArraySlice<UInt8>) throws(StorageError) {
             while let page = stack.last?.page {
                 // A leaf element has its flags before the position of its key.
                 let word = page.isLeaf ? 1 : 0
@@ -189,7 +191,7 @@ package final class BoltFile {
             }
         }
 
-        package mutating func next() throws(EtcdFormatError) -> Pair? {
+        package mutating func next() throws(StorageError) -> Pair? {
             while let (page, element) = stack.last {
                 guard element < page.count else {
                     stack.removeLast()
@@ -208,7 +210,7 @@ package final class BoltFile {
             return nil
         }
 
-        private mutating func descend(from page: Page, _ element: Int) throws(EtcdFormatError) {
+        private mutating func descend(from page: Page, _ element: Int) throws(StorageError) {
             pagesLeft -= 1
             guard let child: UInt64 = page.bytes.littleEndian(at: 16 + element * 16 + 8), pagesLeft > 0,
                 stack.count < Self.maxDepth

@@ -1,6 +1,7 @@
 import EtcdProto
 import FoundationEssentials
 import MVCC
+import StorageFiles
 import V2Store
 
 /// An entry of etcd's Raft log, translated into etclite commands. etcd validated the request before logging it, so it is not
@@ -20,7 +21,7 @@ package enum EntryEffect: Equatable {
     case alarm(EtcdAlarm, isRaised: Bool)
     case nothing
 
-    init(_ entry: Etcdfiles_Entry, of path: String) throws(EtcdFormatError) {
+    init(_ entry: Etcdfiles_Entry, of path: String) throws(StorageError) {
         guard entry.type == .normal else {
             self = .membership(MemberChange(try decode(entry.data, of: path)))
             return

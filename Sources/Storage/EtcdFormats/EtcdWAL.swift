@@ -1,5 +1,6 @@
 import Codec
 import EtcdProto
+import StorageFiles
 
 /// A reader for etcd's Raft log in `member/wal`. Each record carries a rolling CRC that covers all earlier records.
 package struct EtcdWAL {
@@ -19,7 +20,7 @@ package struct EtcdWAL {
     /// - Parameters:
     ///   - directory: The path of `member/wal`.
     ///   - index: Entries up to and including this index are skipped.
-    package init(_ directory: String, after index: UInt64) throws(EtcdFormatError) {
+    package init(_ directory: String, after index: UInt64) throws(StorageError) {
         self.directory = directory
         // File names begin with a sequence number.
         let names = try InputFile.names(in: directory, endingIn: ".wal")
@@ -34,12 +35,12 @@ package struct EtcdWAL {
             while let record = records.next() { try handleRecord(record, after: index, file.path) }
             // The last record may be torn. It was then never acknowledged, so ignoring it is safe.
             guard records.isIntact || name == names.last && records.isTorn else {
-                throw .corrupt(file: file.path, location: "offset \(records.offset)", reason: "record checksum mismatch")
+                throw .corrupted(file: file.path, location: "offset \(records.offset)", reason: "record checksum mismatch")
             }
             checksum = records.checksum
         }
         guard lastIndex >= index else {
-            throw .corrupt(
+            throw .corrupted(
                 file: directory, location: "the end of the WAL",
                 reason: "the latest snapshot is at index \(index), but the log ends at index \(lastIndex)")
         }
@@ -51,31 +52,31 @@ package struct EtcdWAL {
     package var count: Int { entries.count }
 
     /// Returns the index and effect of the entry at a zero-based offset.
-    package func effect(of offset: Int) throws(EtcdFormatError) -> (index: UInt64, effect: EntryEffect) {
+    package func effect(of offset: Int) throws(StorageError) -> (index: UInt64, effect: EntryEffect) {
         (entries[offset].index, try EntryEffect(entries[offset], of: directory))
     }
 
     /// Returns the requester of the v3 request at a zero-based offset.
-    package func requester(of offset: Int) throws(EtcdFormatError) -> LoggedRequester {
+    package func requester(of offset: Int) throws(StorageError) -> LoggedRequester {
         let request: Etcdfiles_InternalRaftRequest = try decode(entries[offset].data, of: directory)
         return LoggedRequester(request.header)
     }
 
-    private mutating func handleRecord(_ record: Etcdfiles_Record, after index: UInt64, _ path: String) throws(EtcdFormatError) {
+    private mutating func handleRecord(_ record: Etcdfiles_Record, after index: UInt64, _ path: String) throws(StorageError) {
         switch record.type {
         case .metadata:
             guard let metadata = try? Etcdfiles_Metadata(serializedBytes: record.data) else { return }
             (node, cluster) = (metadata.nodeID, metadata.clusterID)
         case .entry:
             guard let entry = try? Etcdfiles_Entry(serializedBytes: record.data) else {
-                throw .corrupt(file: path, location: "an entry", reason: "it cannot be decoded")
+                throw .corrupted(file: path, location: "an entry", reason: "it cannot be decoded")
             }
             lastIndex = entry.index
             // An entry replaces all earlier records at or after its index, even if the snapshot includes the entry itself.
             guard entry.index > index else { return entries.removeAll() }
             let offset = entry.index - index - 1
             guard offset <= UInt64(entries.count) else {
-                throw .corrupt(
+                throw .corrupted(
                     file: path, location: "entry \(entry.index)",
                     reason: "the entries after index \(index + UInt64(entries.count)) are missing")
             }
@@ -84,7 +85,7 @@ package struct EtcdWAL {
         case .state:
             // Raft's HardState (term, vote, commit) has the wire format of the first three fields of an entry.
             guard let state = try? Etcdfiles_Entry(serializedBytes: record.data) else {
-                throw .corrupt(file: path, location: "a hard state", reason: "it cannot be decoded")
+                throw .corrupted(file: path, location: "a hard state", reason: "it cannot be decoded")
             }
             (term, commit) = (UInt64(clamping: state.type.rawValue), state.index)
         case .snapshot:

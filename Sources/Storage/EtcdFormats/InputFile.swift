@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import StorageFiles
 
 /// A read-only file with bounds-checked random access.
 final class InputFile {
@@ -7,14 +8,14 @@ final class InputFile {
     let bytes: Int
     private let descriptor: Int32
 
-    init(_ path: String) throws(EtcdFormatError) {
+    init(_ path: String) throws(StorageError) {
         // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
         descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         var info = stat()
         guard descriptor >= 0, fstat(descriptor, &info) == 0 else {
             let reason = String(cString: strerror(errno)).lowercased()
             if descriptor >= 0 { close(descriptor) }
-            throw .unreadable(file: path, reason: reason)
+            throw .failed("cannot read \(path): \(reason)")
         }
         (self.path, bytes) = (path, Int(info.st_size))
     }
@@ -22,23 +23,23 @@ final class InputFile {
     deinit { close(descriptor) }
 
     /// Returns the sorted names of the files in `directory` that have the suffix.
-    static func names(in directory: String, endingIn suffix: String) throws(EtcdFormatError) -> [String] {
+    static func names(in directory: String, endingIn suffix: String) throws(StorageError) -> [String] {
         do {
             return try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(suffix) }.sorted()
         } catch {
-            throw .unreadable(
-                file: directory,
-                reason: access(directory, R_OK | X_OK) == 0
-                    ? "it is not a directory" : String(cString: strerror(errno)).lowercased())
+            throw .failed(
+                "cannot read \(directory): "
+                    + (access(directory, R_OK | X_OK) == 0
+                        ? "it is not a directory" : String(cString: strerror(errno)).lowercased()))
         }
     }
 
     /// Takes a shared lock. Returns false if another process holds an exclusive lock.
     func lock() -> Bool { flock(descriptor, LOCK_SH | LOCK_NB) == 0 || errno != EWOULDBLOCK }
 
-    func read(at offset: Int, count: Int) throws(EtcdFormatError) -> [UInt8] {
+    func read(at offset: Int, count: Int) throws(StorageError) -> [UInt8] {
         guard offset >= 0, count >= 0, offset <= bytes, count <= bytes - offset else {
-            throw .corrupt(file: path, location: "offset \(offset)", reason: "unexpected end of file after \(bytes) bytes")
+            throw .corrupted(file: path, location: "offset \(offset)", reason: "unexpected end of file after \(bytes) bytes")
         }
         var (filled, code) = (0, Int32(0))
         let read = [UInt8](unsafeUninitializedCapacity: count) { buffer, initialised in
@@ -54,9 +55,9 @@ final class InputFile {
             initialised = filled
         }
         guard filled == count else {
-            throw .unreadable(
-                file: path,
-                reason: code == 0 ? "the file was truncated while being read" : String(cString: strerror(code)).lowercased())
+            throw .failed(
+                "cannot read \(path): "
+                    + (code == 0 ? "the file was truncated while being read" : String(cString: strerror(code)).lowercased()))
         }
         return read
     }

@@ -1,3 +1,5 @@
+import StorageFiles
+
 /// Copies the database of a running etcd without a lock.
 ///
 /// bbolt reuses a page two commits after it was replaced, so a plain copy of a busy file is corrupt. This reads a few pairs at a
@@ -13,15 +15,15 @@ package struct LiveBoltCopy {
     private static let maxPairsPerRead = 256
     private static let maxAttempts = 10_000
 
-    package init(_ path: String) throws(EtcdFormatError) {
+    package init(_ path: String) throws(StorageError) {
         self.path = path
-        buckets = try Self.read(path) { file, _ throws(EtcdFormatError) in try file.buckets() }
+        buckets = try Self.read(path) { file, _ throws(StorageError) in try file.buckets() }
     }
 
     /// Returns the bytes to append to the copy next; nil once all buckets are copied.
-    package mutating func next() throws(EtcdFormatError) -> [UInt8]? {
+    package mutating func next() throws(StorageError) -> [UInt8]? {
         guard let bucket = buckets.first else { return nil }
-        let (pairs, isLast) = try Self.read(path) { [lastKey] file, attempt throws(EtcdFormatError) -> ([BoltFile.Pair], Bool) in
+        let (pairs, isLast) = try Self.read(path) { [lastKey] file, attempt throws(StorageError) -> ([BoltFile.Pair], Bool) in
             var (cursor, pairs) = (try file.pairs(in: bucket), [BoltFile.Pair]())
             if let lastKey { try cursor.skip(through: lastKey) }
             while pairs.count <= Self.maxPairsPerRead >> attempt {
@@ -33,7 +35,7 @@ package struct LiveBoltCopy {
         for pair in pairs {
             // The next read would otherwise go back, perhaps forever.
             guard lastKey?.lexicographicallyPrecedes(pair.key) ?? true else {
-                throw .corrupt(file: path, location: "bucket \(bucket)", reason: "its keys are out of order")
+                throw .corrupted(file: path, location: "bucket \(bucket)", reason: "its keys are out of order")
             }
             writer.put(Array(pair.key), Array(pair.value))
             lastKey = pair.key
@@ -52,14 +54,14 @@ package struct LiveBoltCopy {
     }
 
     /// Repeats `body` until no commit overlaps it. Only then does its result or its error count.
-    static func read<Value>(_ path: String, _ body: (BoltFile, _ attempt: Int) throws(EtcdFormatError) -> Value)
-        throws(EtcdFormatError) -> Value
+    static func read<Value>(_ path: String, _ body: (BoltFile, _ attempt: Int) throws(StorageError) -> Value)
+        throws(StorageError) -> Value
     {
         for attempt in 0..<maxAttempts {
             let file = try BoltFile(path, locks: false)
-            let result = Result { () throws(EtcdFormatError) in try body(file, attempt) }
+            let result = Result { () throws(StorageError) in try body(file, attempt) }
             if file.isCurrent { return try result.get() }
         }
-        throw .unreadable(file: path, reason: "it changes too fast; try again under less load")
+        throw .failed("cannot read \(path): it changes too fast; try again under less load")
     }
 }

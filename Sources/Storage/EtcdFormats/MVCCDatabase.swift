@@ -1,6 +1,7 @@
 import Auth
 import EtcdProto
 import MVCC
+import StorageFiles
 
 /// A reader for etcd's v3 database: `member/snap/db`, or a snapshot, which is a copy of that file.
 package struct MVCCDatabase {
@@ -17,7 +18,7 @@ package struct MVCCDatabase {
     package let leases: [(id: Int64, seconds: Int64)]
 
     /// Opens the database. Throws if a running etcd holds its lock.
-    package init(_ path: String) throws(EtcdFormatError) {
+    package init(_ path: String) throws(StorageError) {
         file = try BoltFile(path)
         applied = try file.value(of: "consistent_index", in: "meta")?.bigEndian(at: 0) ?? 0
         term = try file.value(of: "term", in: "meta")?.bigEndian(at: 0) ?? 0
@@ -39,7 +40,7 @@ package struct MVCCDatabase {
     }
 
     /// Returns true if the database lists the ID as that of a current or a removed member.
-    package func hasSeenMember(_ id: UInt64) throws(EtcdFormatError) -> Bool {
+    package func hasSeenMember(_ id: UInt64) throws(StorageError) -> Bool {
         let key = String(id, radix: 16)
         if try file.value(of: key, in: "members") != nil { return true }
         return try file.value(of: key, in: "members_removed") != nil
@@ -49,20 +50,20 @@ package struct MVCCDatabase {
     package static func isDatabaseFile(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
 
     /// Returns each member's hexadecimal ID and its attributes as JSON.
-    package func members() throws(EtcdFormatError) -> [(id: [UInt8], json: [UInt8])] {
+    package func members() throws(StorageError) -> [(id: [UInt8], json: [UInt8])] {
         var (pairs, members) = (try file.pairs(in: "members"), [(id: [UInt8], json: [UInt8])]())
         while let pair = try pairs.next() { members.append((Array(pair.key), Array(pair.value))) }
         return members
     }
 
     /// Returns the history. Finding the last change of each key takes a first pass over the file.
-    package func keys() throws(EtcdFormatError) -> KeyIterator { try KeyIterator(file, leases: Set(leases.map(\.id))) }
+    package func keys() throws(StorageError) -> KeyIterator { try KeyIterator(file, leases: Set(leases.map(\.id))) }
 
-    package func revisionHashes() throws(EtcdFormatError) -> RevisionHashes {
+    package func revisionHashes() throws(StorageError) -> RevisionHashes {
         try RevisionHashes(ChangeIterator(file), compacted: Self.compacted(in: file))
     }
 
-    private static func compacted(in file: BoltFile) throws(EtcdFormatError) -> Int64 {
+    private static func compacted(in file: BoltFile) throws(StorageError) -> Int64 {
         try file.value(of: "scheduledCompactRev", in: "meta")?.bigEndian(at: 0) ?? 0
     }
 
@@ -76,7 +77,7 @@ package struct MVCCDatabase {
         private var latestChanges: [[UInt8]: ChangeIterator.ChangeKey] = [:]
         private let leases: Set<Int64>
 
-        fileprivate init(_ file: BoltFile, leases: Set<Int64>) throws(EtcdFormatError) {
+        fileprivate init(_ file: BoltFile, leases: Set<Int64>) throws(StorageError) {
             compacted = try MVCCDatabase.compacted(in: file)
             // Compaction may have removed the latest change.
             revision = compacted
@@ -87,12 +88,12 @@ package struct MVCCDatabase {
                 revision = max(revision, changeKey.revision)
             }
             guard 0...Int64.max / 2 ~= revision, compacted >= 0 else {
-                throw .corrupt(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range")
+                throw .corrupted(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range")
             }
             changes = try ChangeIterator(file)
         }
 
-        package mutating func next() throws(EtcdFormatError) -> KeyValue? {
+        package mutating func next() throws(StorageError) -> KeyValue? {
             while let (changeKey, change) = try changes.next() {
                 let key = Array(change.key)
                 // The marker of a revision bump is not an event.
@@ -119,12 +120,12 @@ package struct MVCCDatabase {
         private let path: String
         private var pairs: BoltFile.Cursor
 
-        init(_ file: BoltFile) throws(EtcdFormatError) { (path, pairs) = (file.path, try file.pairs(in: "key")) }
+        init(_ file: BoltFile) throws(StorageError) { (path, pairs) = (file.path, try file.pairs(in: "key")) }
 
-        mutating func next() throws(EtcdFormatError) -> (ChangeKey, Mvccpb_KeyValue)? {
+        mutating func next() throws(StorageError) -> (ChangeKey, Mvccpb_KeyValue)? {
             guard let pair = try pairs.next() else { return nil }
             guard let revision: Int64 = pair.key.bigEndian(at: 0), let subRevision: Int64 = pair.key.bigEndian(at: 9) else {
-                throw .corrupt(
+                throw .corrupted(
                     file: path, location: "bucket key", reason: "a key of \(pair.key.count) bytes is not a valid revision")
             }
             // `etcdutl snapshot restore --bump-revision` writes an empty value, which only advances the revision.
@@ -132,7 +133,7 @@ package struct MVCCDatabase {
             let change: Mvccpb_KeyValue = try decode(pair.value, of: path)
             let numbers = [change.createRevision, change.modRevision, change.version]
             guard isDeletion || numbers.allSatisfy({ 1...Int64.max / 2 ~= $0 }) else {
-                throw .corrupt(
+                throw .corrupted(
                     file: path, location: "bucket key, revision \(revision)", reason: "a revision or version is out of range")
             }
             return (ChangeKey(revision: revision, subRevision: subRevision, isDeletion: isDeletion), change)

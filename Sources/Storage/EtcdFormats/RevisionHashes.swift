@@ -1,4 +1,5 @@
 import EtcdProto
+import StorageFiles
 import V2Store
 
 /// Hashes of an etcd database at each of its revisions. Unlike etcd's HashKV, they can be compared between members that have
@@ -21,7 +22,7 @@ package struct RevisionHashes {
     /// The hashes of an empty store.
     package init() {}
 
-    init(_ changes: MVCCDatabase.ChangeIterator, compacted: Int64) throws(EtcdFormatError) {
+    init(_ changes: MVCCDatabase.ChangeIterator, compacted: Int64) throws(StorageError) {
         self.compacted = compacted
         var (changes, sums, live) = (changes, Sums(), [UInt64: UInt64]())
         while let (position, change) = try changes.next() {

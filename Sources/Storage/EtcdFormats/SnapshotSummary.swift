@@ -1,4 +1,5 @@
 import Codec
+import StorageFiles
 
 /// The values that `etcdctl snapshot status` prints for an etcd snapshot.
 package struct SnapshotSummary: Equatable, Sendable {
@@ -10,7 +11,7 @@ package struct SnapshotSummary: Equatable, Sendable {
     package let pairs: Int
     package let bytes: Int
 
-    package init(_ path: String) throws(EtcdFormatError) {
+    package init(_ path: String) throws(StorageError) {
         let file = try BoltFile(path)
         var (crc, revision, count) = (CRC32C(), Int64(0), 0)
         for bucket in try file.buckets() {

@@ -2,6 +2,7 @@ import Auth
 import EtcdProto
 import FoundationEssentials
 import MVCC
+import StorageFiles
 
 /// Writes the MVCC store, with its history, leases, users and roles, as a snapshot that etcd's tools can read and restore.
 ///
@@ -15,7 +16,7 @@ package struct SnapshotWriter {
     private static let chunkBytes = 1 << 20
 
     /// Writes the buckets that precede `key`. The file has all buckets that etcd creates at its first start.
-    package init(auth: V3AuthStore = V3AuthStore()) throws(EtcdFormatError) {
+    package init(auth: V3AuthStore = V3AuthStore()) throws(StorageError) {
         file.endBucket("alarm")
         try AuthBuckets.write(auth, to: &file)
         file.endBucket("cluster")
@@ -24,7 +25,7 @@ package struct SnapshotWriter {
     /// Adds the next change. Changes must be added in the order in which they were made.
     ///
     /// - Returns: The bytes to append to the file now, usually none.
-    package mutating func add(_ state: KeyValue, isDeletion: Bool) throws(EtcdFormatError) -> [UInt8] {
+    package mutating func add(_ state: KeyValue, isDeletion: Bool) throws(StorageError) -> [UInt8] {
         subRevision = state.modified == revision ? subRevision + 1 : 0
         revision = state.modified
         var change = Mvccpb_KeyValue()
@@ -41,7 +42,7 @@ package struct SnapshotWriter {
 
     /// - Parameter compacted: The compaction revision, before which reads are rejected; 0 if the store was never compacted.
     /// - Returns: The bytes to append to the file, and the bytes that then overwrite its start.
-    package mutating func finish(leases: [(id: Int64, seconds: Int64)], compacted: Int64) throws(EtcdFormatError) -> (
+    package mutating func finish(leases: [(id: Int64, seconds: Int64)], compacted: Int64) throws(StorageError) -> (
         end: [UInt8], beginning: [UInt8]
     ) {
         file.endBucket("key")

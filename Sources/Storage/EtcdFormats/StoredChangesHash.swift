@@ -1,5 +1,6 @@
 import Codec
 import EtcdProto
+import StorageFiles
 
 /// The hash that etcd's HashKV reports for a database: the CRC-32C of the stored changes up to a revision.
 package struct StoredChangesHash {
@@ -8,14 +9,14 @@ package struct StoredChangesHash {
     /// The compaction revision; 0 if the store was never compacted.
     package let compacted: Int64
 
-    package init(_ path: String) throws(EtcdFormatError) {
+    package init(_ path: String) throws(StorageError) {
         let keys = try MVCCDatabase(path).keys()
         (file, latestRevision, compacted) = (try BoltFile(path), max(keys.revision, 1), keys.compacted)
     }
 
-    package func value(at revision: Int64) throws(EtcdFormatError) -> UInt32 {
+    package func value(at revision: Int64) throws(StorageError) -> UInt32 {
         var latest: [[UInt8]: [UInt8]] = [:]
-        try visitChanges(upTo: revision) { (change, _, isDeletion) throws(EtcdFormatError) in
+        try visitChanges(upTo: revision) { (change, _, isDeletion) throws(StorageError) in
             let pair: Mvccpb_KeyValue = try decode(change.value, of: file.path)
             latest[Array(pair.key)] = isDeletion ? nil : Array(change.key)
         }
@@ -34,9 +35,9 @@ package struct StoredChangesHash {
 
     private func visitChanges(
         upTo revision: Int64,
-        _ body: ((key: ArraySlice<UInt8>, value: ArraySlice<UInt8>), _ main: Int64, _ isDeletion: Bool) throws(EtcdFormatError) ->
+        _ body: ((key: ArraySlice<UInt8>, value: ArraySlice<UInt8>), _ main: Int64, _ isDeletion: Bool) throws(StorageError) ->
             Void
-    ) throws(EtcdFormatError) {
+    ) throws(StorageError) {
         var pairs = try file.pairs(in: "key")
         while let pair = try pairs.next(), let main: Int64 = pair.key.bigEndian(at: 0), main <= revision {
             try body((pair.key, pair.value), main, pair.key.count > 17)

@@ -1,6 +1,7 @@
 import Codec
 import EtcdProto
 import GoCompat
+import StorageFiles
 import V2Store
 
 /// The tree of etcd's v2 store, parsed from a snapshot. The format is Go's JSON encoding of the store's types, unchanged since
@@ -11,7 +12,7 @@ package struct V2StoreSnapshot: Sendable {
     package private(set) var index: UInt64 = 0
 
     /// Parses the JSON. The error gives the offset of the first problem.
-    package init(_ json: [UInt8]) throws(EtcdFormatError) {
+    package init(_ json: [UInt8]) throws(StorageError) {
         var reader = JSONReader(json)
         do throws(JSONValue.Malformed) {
             try reader.expect("{")
@@ -30,7 +31,7 @@ package struct V2StoreSnapshot: Sendable {
             // The index must leave headroom for further writes.
             if !hasRoot || index > UInt64(Int64.max) / 2 { throw JSONValue.Malformed(message: "no root or no valid index") }
         } catch {
-            throw .corrupt(file: "the v2 store", location: "offset \(error.offset)", reason: "invalid JSON for a v2 store")
+            throw .corrupted(file: "the v2 store", location: "offset \(error.offset)", reason: "invalid JSON for a v2 store")
         }
     }
 
@@ -88,7 +89,7 @@ package struct LatestSnapshot {
     package private(set) var term: UInt64 = 0
 
     /// Skips incomplete snapshots, as etcd does. The log has every entry since the previous snapshot.
-    package init(_ directory: String) throws(EtcdFormatError) {
+    package init(_ directory: String) throws(StorageError) {
         // File names are the term and index in fixed-width hexadecimal, so they sort by age.
         for name in try InputFile.names(in: directory, endingIn: ".snap").reversed() {
             let file = try InputFile(directory + "/" + name)
@@ -99,8 +100,8 @@ package struct LatestSnapshot {
             guard sum.value == outer.crc, let snapshot = try? Etcdfiles_Snapshot(serializedBytes: outer.data) else { continue }
             // An etcd without a v2 store writes only the position.
             do { store = snapshot.data.isEmpty ? nil : try V2StoreSnapshot(Array(snapshot.data)) } catch {
-                guard case .corrupt(_, let location, let reason) = error else { throw error }
-                throw .corrupt(file: file.path, location: "its v2 store, \(location)", reason: reason)
+                guard case .corrupted(_, let location, let reason) = error else { throw error }
+                throw .corrupted(file: file.path, location: "its v2 store, \(location)", reason: reason)
             }
             (index, term) = (snapshot.metadata.index, snapshot.metadata.term)
             return

@@ -1,16 +1,17 @@
 import Glibc
 import History
 import HistoryStore
+import OperatorText
 import StorageFiles
 
 extension Archive {
     /// Like `init`, but explains why a path is no archive.
-    package static func require(_ path: String, source: ArchiveSource = ArchiveSource()) throws(RecoveryError) -> Archive {
+    package static func require(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) -> Archive {
         guard source.isRemote || access(path, R_OK) == 0 else {
-            throw .inaccessible("\(path): \(FileOperations.errorText(errno))")
+            throw .failed("\(path): \(FileOperations.errorText(errno))")
         }
         if let archive = Archive(path, source: source) { return archive }
-        if FileOperations.isDirectory(path) { _ = try mappingStorageErrors { () throws(StorageError) in try source.list(path) } }
+        if FileOperations.isDirectory(path) { _ = try source.list(path) }
         guard !source.isRemote else {
             throw .rejected(
                 "--list-command printed no name of a segment or a base snapshot; make it print one name a line, without a directory"
@@ -24,12 +25,12 @@ extension Archive {
     /// Lists one timeline.
     ///
     /// - Parameter timeline: Its ID. It may be nil only if the archive has a single one.
-    package func open(timeline: String? = nil) throws(RecoveryError) -> ArchivedTimeline {
+    package func open(timeline: String? = nil) throws(StorageError) -> ArchivedTimeline {
         let named = directories.first { Archive.timeline(of: $0)?.description == timeline && timeline != nil }
         if let directory = named ?? (directories.count == 1 ? directories.first : nil) {
-            let opened = try mappingStorageErrors { () throws(StorageError) in try ArchivedTimeline(directory, source: source) }
+            let opened = try ArchivedTimeline(directory, source: source)
             if timeline == nil || named != nil { return opened }
-            let outline = try mappingStorageErrors { () throws(StorageError) in try opened.outline() }
+            let outline = try opened.outline()
             if outline.timeline?.description == timeline { return opened }
         }
         let lines = directories.map { directory in
@@ -99,5 +100,5 @@ extension HistoryPosition {
     /// The index and the time, for an operator.
     package var label: String { time == 0 ? "index \(index)" : "index \(index) (\(timeLabel))" }
 
-    var timeLabel: String { time == 0 ? "the creation of the cluster" : TimestampFormat.format(time) }
+    var timeLabel: String { time == 0 ? "the creation of the cluster" : TimeText.exact(time) }
 }

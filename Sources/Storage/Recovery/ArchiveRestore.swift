@@ -36,13 +36,12 @@ package struct ArchiveRestore {
         _ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, to moment: Moment? = nil,
         in space: KeySpace = .v3, bump: UInt64? = nil
     )
-        throws(RecoveryError)
+        throws(StorageError)
     {
         let archive = try Archive.require(path, source: source)
         let (files, moment) = (try archive.open(timeline: timeline), moment ?? .latest)
-        let (part, outline) = try mappingStorageErrors { () throws(StorageError) in
-            (try files.open(files.range(around: moment, in: space), withBases: false), try files.outline())
-        }
+        let part = try files.open(files.range(around: moment, in: space), withBases: false)
+        let outline = try files.outline()
         guard let newest = outline.windows.last?.end, let timeline = outline.timeline else {
             throw outline.rejection("no file of the archive is readable")
         }
@@ -87,11 +86,9 @@ package struct ArchiveRestore {
 
     /// Opens the base snapshot and the segments up to the target, which were so far judged by their names.
     @discardableResult
-    package func openFiles(progress: ProgressReport? = nil) throws(RecoveryError) -> HistoryDirectory {
-        let (history, outline) = try mappingStorageErrors { () throws(StorageError) in
-            (try files.openFromBase(target.index...target.index, progress: progress), try files.outline())
-        }
-        try outline.requireRestorable(target)
+    package func openFiles(progress: ProgressReport? = nil) throws(StorageError) -> HistoryDirectory {
+        let history = try files.openFromBase(target.index...target.index, progress: progress)
+        try files.outline().requireRestorable(target)
         return history
     }
 
@@ -109,12 +106,12 @@ package struct ArchiveRestore {
         }
     }
 
-    package func run(as member: Restore, into path: String) throws(RecoveryError) -> Report {
+    package func run(as member: Restore, into path: String) throws(StorageError) -> Report {
         try run(as: member, with: DirectoryBuilder(path))
     }
 
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
-    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(RecoveryError)
+    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(StorageError)
         -> Report
     {
         let history = try openFiles(progress: progress)
@@ -140,7 +137,7 @@ extension HistoryExtent {
     /// Resolves a moment to a state that can be restored.
     ///
     /// - Parameter history: The part around the moment.
-    fileprivate func position(at moment: Moment, in space: KeySpace, of history: RecordedHistory) throws(RecoveryError)
+    fileprivate func position(at moment: Moment, in space: KeySpace, of history: RecordedHistory) throws(StorageError)
         -> HistoryPosition
     {
         let position: HistoryPosition
@@ -169,7 +166,7 @@ extension HistoryExtent {
             ? .unknown : .unreadable("the archive continues after \(end.label), but those entries cannot be read")
     }
 
-    fileprivate func requireRestorable(_ position: HistoryPosition) throws(RecoveryError) {
+    fileprivate func requireRestorable(_ position: HistoryPosition) throws(StorageError) {
         guard restorable.contains(where: { $0.contains(position.index) }) else {
             throw rejection("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
         }
@@ -177,7 +174,7 @@ extension HistoryExtent {
     }
 
     /// An error that says what the archive lacks, and what it can restore.
-    fileprivate func rejection(_ problem: String) -> RecoveryError {
+    fileprivate func rejection(_ problem: String) -> StorageError {
         let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
         // Such a file is intact, so an earlier state would lose writes for no reason.
         if let newer = unreadable.map(\.error).first(where: \.isNewerFormat) {

@@ -11,39 +11,35 @@ package enum Backup {
     /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
     package static func make(
         of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in }
-    ) throws(RecoveryError) -> CopyManifest {
+    ) throws(StorageError) -> CopyManifest {
         try requireNotDiverged(ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
-        let manifest = try mappingStorageErrors { () throws(StorageError) in
-            guard reader.unconfirmedTail == nil else {
-                return try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
-            }
-            return try BackupFile.make(of: reader, to: file, progress: progress)
-        }
+        let manifest =
+            reader.unconfirmedTail == nil
+            ? try BackupFile.make(of: reader, to: file, progress: progress)
+            : try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
         if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { onOmittedTail(tail) }
         return manifest
     }
 
     /// Creates a backup from `tree.db` alone, for a directory whose log is unreadable. The latest changes may be missing; the
     /// manifest records the applied index.
-    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(RecoveryError)
+    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(StorageError)
         -> CopyManifest
     {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
-        return try mappingStorageErrors { () throws(StorageError) in
-            try BackupFile.make(ofStateIn: directory, to: file, progress: progress)
-        }
+        return try BackupFile.make(ofStateIn: directory, to: file, progress: progress)
     }
 
     /// Verifies a backup against its manifest.
-    package static func inspect(of file: String) throws(RecoveryError) -> CopyManifest {
+    package static func inspect(of file: String) throws(StorageError) -> CopyManifest {
         try ReadOnlyOpen.validateBackupFile(file)
-        return try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
+        return try BackupFile.verify(file)
     }
 
     /// A backup does not carry the divergence marker, so a restore would serve the wrong state as healthy.
-    private static func requireNotDiverged(_ directory: DataDirectory) throws(RecoveryError) {
+    private static func requireNotDiverged(_ directory: DataDirectory) throws(StorageError) {
         guard MarkerFile.diverged.exists(in: directory) else { return }
         throw .rejected(
             "the state in \(directory.path) differs from the majority's; back up another member, "
@@ -88,37 +84,36 @@ package final class IncomingBackup {
     private var descriptor: Int32
 
     /// - Parameter isReplacing: Allows `path` to exist. The old file stays until the new one is verified.
-    package init(to path: String, isReplacing: Bool = false) throws(RecoveryError) {
+    package init(to path: String, isReplacing: Bool = false) throws(StorageError) {
         (self.path, self.isReplacing) = (path, isReplacing)
         partial = path + ".partial"
         guard isReplacing || FileOperations.kind(path) == nil else {
             throw .rejected("\(path) already exists; choose another name")
         }
-        let partial = partial
-        try mappingStorageErrors { () throws(StorageError) in try FileOperations.remove(partial) }
+        try FileOperations.remove(partial)
         descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .inaccessible("cannot create \(partial): \(FileOperations.errorText(errno))") }
+        guard descriptor >= 0 else { throw .failed("cannot create \(partial): \(FileOperations.errorText(errno))") }
     }
 
     deinit { abandon() }
 
-    package func append(_ bytes: [UInt8]) throws(RecoveryError) {
+    package func append(_ bytes: [UInt8]) throws(StorageError) {
         do { try FileOperations.writeAll(bytes[...], to: descriptor, name: partial) } catch {
-            throw .inaccessible("\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
+            throw .failed("\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
         }
     }
 
     /// Verifies the file and renames it to its final name.
     ///
     /// - Parameter stateHash: The state hash that the server announced, if any.
-    package func finish(stateHash: String? = nil) throws(RecoveryError) -> CopyManifest {
+    package func finish(stateHash: String? = nil) throws(StorageError) -> CopyManifest {
         close(descriptor)
         descriptor = -1
         do {
             return try BackupFile.verifyAndRename(partial, as: path, isReplacing: isReplacing, stateHash: stateHash)
         } catch {
             try? FileOperations.remove(partial)
-            throw RecoveryError(error)
+            throw error
         }
     }
 

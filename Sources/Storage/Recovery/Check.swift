@@ -6,10 +6,10 @@ import StorageFiles
 /// Full verification of a data directory.
 package enum Check {
     /// Runs every check and collects the findings. Throws only if `path` is not a readable data directory.
-    package static func run(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> FullVerification {
+    package static func run(_ path: String, progress: ProgressReport? = nil) throws(StorageError) -> FullVerification {
         let result = FullVerification(try ReadOnlyOpen.directory(path), progress: progress)
         // A finding would come with advice on how to repair it.
-        if let newer = result.findings.first(where: \.isNewerFormat) { throw .newerFormat(newer.problem) }
+        if let text = result.findings.compactMap(\.newerFormat).first { throw .newerFormat(text) }
         return result
     }
 

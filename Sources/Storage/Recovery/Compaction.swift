@@ -25,12 +25,10 @@ package enum Compaction {
     /// commit. The state hash is computed in both the source and the copy.
     package static func run(
         _ path: String, into new: String, progress: ProgressReport? = nil
-    ) throws(RecoveryError) -> Report {
+    ) throws(StorageError) -> Report {
         let directory = try ReadOnlyOpen.directory(path)
-        let source = try mappingStorageErrors { () throws(StorageError) in
-            try ReadOnlyOpen.requireStopped(directory)
-            return try DirectoryReader(directory)
-        }
+        try ReadOnlyOpen.requireStopped(directory)
+        let source = try DirectoryReader(directory)
         let built = try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) in
                 try source.log.requireConfirmed(upTo: source.committed, in: directory)

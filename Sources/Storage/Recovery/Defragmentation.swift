@@ -6,7 +6,7 @@ import StorageFiles
 /// Returns the free pages of a stopped member's state database to the file system and erases its deleted rows, in place.
 package enum Defragmentation {
     /// - Returns: The sizes of the file in bytes; nil if the server has a crash or corruption to recover from first.
-    package static func run(_ path: String) throws(RecoveryError) -> (before: Int, after: Int)? {
+    package static func run(_ path: String) throws(StorageError) -> (before: Int, after: Int)? {
         let directory = try ReadOnlyOpen.directory(path)
         if case .process = directory.lockHolder {
             throw .rejected("a server is running on \(path); stop it, or run: etcdctl defrag")
@@ -36,14 +36,14 @@ package enum Defragmentation {
     }
 
     /// Root acts as the server's user, who could not open the marker and lock files that root created.
-    private static func asOwner<Value>(of path: String, _ body: () throws(StorageError) -> Value) throws(RecoveryError) -> Value {
+    private static func asOwner<Value>(of path: String, _ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
         var owner = stat()
-        guard geteuid() == 0, stat(path, &owner) == 0, owner.st_uid != 0 else { return try mappingStorageErrors(body) }
+        guard geteuid() == 0, stat(path, &owner) == 0, owner.st_uid != 0 else { return try body() }
         let group = getegid()
         defer { _ = seteuid(0) == 0 && setegid(group) == 0 }
         guard setegid(owner.st_gid) == 0, seteuid(owner.st_uid) == 0 else {
-            throw .inaccessible("cannot act as the owner of \(path); run this command as the user that runs the server")
+            throw .failed("cannot act as the owner of \(path); run this command as the user that runs the server")
         }
-        return try mappingStorageErrors(body)
+        return try body()
     }
 }

@@ -5,7 +5,7 @@ extension Restore {
     /// source.
     package static func backUp(
         _ directory: String, into path: String, walDirectory: String? = nil, progress: ProgressReport? = nil
-    ) throws(RecoveryError) -> Report {
+    ) throws(StorageError) -> Report {
         let builder = try DirectoryBuilder(path)
         let file = builder.scratch + "/backup.db"
         var notices: [String] = []

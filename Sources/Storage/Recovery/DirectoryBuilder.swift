@@ -22,25 +22,21 @@ package final class DirectoryBuilder {
     package var scratch: String { partial.path + "/scratch" }
 
     /// Claims a path that does not exist or is an empty directory, and creates its missing parents.
-    package convenience init(_ path: String) throws(RecoveryError) {
+    package convenience init(_ path: String) throws(StorageError) {
         try Self.requireAvailable(path)
         try self.init(ignoringContentsOf: path)
     }
 
     /// Claims a directory that may have other files. It must have no `member` once `beforeRename` has returned.
-    package init(ignoringContentsOf requestedPath: String) throws(RecoveryError) {
+    package init(ignoringContentsOf requestedPath: String) throws(StorageError) {
         let target = DataDirectory(path: requestedPath)
         path = target.path
         isInPlace = FileOperations.isDirectory(path)
         partial = DataDirectory(path: isInPlace ? target.partialMember : path + ".partial")
         createdParents = Self.missingParents(of: path)
-        do throws(StorageError) {
-            try FileOperations.makeDurableDirectory(partial.path)
-            try claimWorkDirectory()
-            for directory in [scratch, partial.member] { try FileOperations.makeDirectories(directory) }
-        } catch {
-            throw RecoveryError(error)
-        }
+        try FileOperations.makeDurableDirectory(partial.path)
+        try claimWorkDirectory()
+        for directory in [scratch, partial.member] { try FileOperations.makeDirectories(directory) }
     }
 
     deinit {
@@ -52,23 +48,23 @@ package final class DirectoryBuilder {
     }
 
     /// Throws unless a data directory can be created at this path. Changes nothing.
-    package static func requireAvailable(_ requestedPath: String) throws(RecoveryError) {
+    package static func requireAvailable(_ requestedPath: String) throws(StorageError) {
         let directory = DataDirectory(path: requestedPath)
         let path = directory.path
         guard !path.isEmpty else { throw .rejected("the path of the new data directory is empty; name a directory") }
-        try mappingStorageErrors { () throws(StorageError) in try directory.requireUsable() }
+        try directory.requireUsable()
         let exists = FileOperations.kind(path) != nil
         let container = exists ? path : FileOperations.directoryOf(missingParents(of: path).last ?? path)
         guard FileOperations.isDirectory(container) else {
             throw .rejected("\(container) exists and is not a directory; choose another path")
         }
         guard access(container, R_OK | W_OK | X_OK) == 0 else {
-            throw .inaccessible(
+            throw .failed(
                 "cannot write to \(container): \(FileOperations.errorText(errno)); give this user an empty directory at \(path), "
                     + "or choose another path")
         }
         let ignored = [path + "/lost+found", directory.partialMember]
-        let names = try mappingStorageErrors { () throws(StorageError) in try FileOperations.list(path) }
+        let names = try FileOperations.list(path)
         guard names.allSatisfy({ ignored.contains(path + "/" + $0) }) else {
             throw .rejected("\(path) exists and is not empty; move its contents aside, or choose another directory")
         }
@@ -77,29 +73,25 @@ package final class DirectoryBuilder {
     /// Builds the member with `body`, and moves it into place.
     package func build<Value>(
         _ body: (DataDirectory) throws(StorageError) -> Value, beforeRename: () throws(StorageError) -> Void
-    ) throws(RecoveryError) -> Value {
-        do throws(StorageError) {
-            let value = try body(partial)
-            for name in try FileOperations.list(scratch) { try FileOperations.removeTree(scratch + "/" + name) }
-            try verify()
-            try EtcdMarker.create(in: partial.member)
-            try adoptOwnerOfDirectory()
-            for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
-            try FileOperations.synchronize(partial.path)
-            try beforeRename()
-            rmdir(scratch)
-            if isInPlace {
-                try FileOperations.renameWithoutReplacing(partial.member, to: DataDirectory(path: path).member)
-                rmdir(partial.path)
-            } else {
-                try FileOperations.renameWithoutReplacing(partial.path, to: path)
-            }
-            if let descriptor { close(descriptor) }
-            (descriptor, createdParents) = (nil, [])
-            return value
-        } catch {
-            throw RecoveryError(error)
+    ) throws(StorageError) -> Value {
+        let value = try body(partial)
+        for name in try FileOperations.list(scratch) { try FileOperations.removeTree(scratch + "/" + name) }
+        try verify()
+        try EtcdMarker.create(in: partial.member)
+        try adoptOwnerOfDirectory()
+        for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
+        try FileOperations.synchronize(partial.path)
+        try beforeRename()
+        rmdir(scratch)
+        if isInPlace {
+            try FileOperations.renameWithoutReplacing(partial.member, to: DataDirectory(path: path).member)
+            rmdir(partial.path)
+        } else {
+            try FileOperations.renameWithoutReplacing(partial.path, to: path)
         }
+        if let descriptor { close(descriptor) }
+        (descriptor, createdParents) = (nil, [])
+        return value
     }
 
     private static func missingParents(of path: String) -> [String] {

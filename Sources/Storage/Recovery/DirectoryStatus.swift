@@ -50,7 +50,7 @@ package struct DirectoryStatus: Sendable {
     package let logSchema: Int
     package let treeSchema: Int
 
-    package init(_ path: String, progress: ProgressReport? = nil) throws(RecoveryError) {
+    package init(_ path: String, progress: ProgressReport? = nil) throws(StorageError) {
         let reader = try ReadOnlyOpen.reader(path)
         let directory = reader.directory
         self.path = directory.path
@@ -62,35 +62,27 @@ package struct DirectoryStatus: Sendable {
         entries = reader.entryCount
         first = entries == 0 ? nil : reader.log.compactionPoint.position.index.next
         last = reader.tail.position.index
-        let found = try mappingStorageErrors { () throws(StorageError) in
-            let stored = try reader.stateReader.state().applied.index
-            let current = try reader.currentState(progress)
-            return (
-                stored: stored, current: current, counts: try DirectoryStatus.countNodes(reader, current),
-                events: UInt64(current.eventWindow.count), keys: try current.keyCount(), time: try reader.newestTime(),
-                schemas: try reader.schemas()
-            )
-        }
-        let state = found.current.state
+        stored = try reader.stateReader.state().applied.index
+        let current = try reader.currentState(progress)
+        let state = current.state
         let cluster = identity.cluster
-        timeline = Timeline(cluster: cluster, number: found.current.timeline)
+        timeline = Timeline(cluster: cluster, number: current.timeline)
         progress?("reading the history", 0, nil)
         history = HistorySummary(directory.history) { () throws(StorageError) in
             try HistoryDirectory(of: directory, cluster: cluster)
         }
-        stored = found.stored
         applied = state.applied
         keysIndex = state.keysIndex
         revisions = state.revisions
-        keys = found.keys
-        leases = found.current.leases.count
+        keys = try current.keyCount()
+        leases = current.leases.count
         stateHash = state.hash
-        lastTime = found.time ?? (state.time == 0 ? nil : state.time)
-        members = found.current.members
-        clusterVersion = found.current.clusterVersion
-        (nodes, directories) = found.counts
-        events = found.events
-        (logSchema, treeSchema) = found.schemas
+        lastTime = try reader.newestTime() ?? (state.time == 0 ? nil : state.time)
+        members = current.members
+        clusterVersion = current.clusterVersion
+        (nodes, directories) = try DirectoryStatus.countNodes(reader, current)
+        events = UInt64(current.eventWindow.count)
+        (logSchema, treeSchema) = try reader.schemas()
         files = [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].compactMap {
             file in
             FileOperations.size(file).map { File(name: String(file.dropFirst(directory.path.count + 1)), bytes: $0) }

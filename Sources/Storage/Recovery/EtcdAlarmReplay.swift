@@ -1,5 +1,6 @@
 import EtcdFormats
 import MVCC
+import StorageFiles
 
 /// The alarms under which etcd applied the entries after its database's consistent index.
 ///
@@ -11,7 +12,7 @@ struct EtcdAlarmReplay {
     /// Alarms that may or may not be in force.
     private var uncertain: Set<EtcdAlarm> = []
 
-    init(_ database: MVCCDatabase, log: EtcdWAL?) throws(EtcdFormatError) {
+    init(_ database: MVCCDatabase, log: EtcdWAL?) throws(StorageError) {
         raised = database.alarms
         guard let log else { return }
         var earlier: [EtcdAlarm: Bool] = [:]

@@ -22,31 +22,28 @@ package enum EtcdExport {
     /// - Parameters:
     ///   - source: A backup or a data directory. A server may be running on the directory.
     ///   - path: The snapshot to create, which must not exist.
-    package static func run(_ source: String, to path: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+    package static func run(_ source: String, to path: String, progress: ProgressReport? = nil) throws(StorageError) -> Report {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) already exists; choose another name") }
         guard !EtcdImport.isEtcdData(source) else { throw .rejected("\(source) is already an etcd snapshot or data directory") }
-        return try PrivateDirectory.with(nextTo: path) { (workDirectory) throws(RecoveryError) in
-            let (backup, manifest): (String, CopyManifest)
-            var omittedTail: UncommittedTail?
-            if FileOperations.isDirectory(source) {
-                backup = workDirectory + "/backup.db"
-                manifest = try Backup.make(of: source, to: backup, progress: progress, onOmittedTail: { omittedTail = $0 })
-            } else {
-                progress?("verifying the backup", 0, nil)
-                (backup, manifest) = (source, try Backup.inspect(of: source))
-            }
-            let staged = workDirectory + "/snapshot.db"
-            let (revision, summary, notices) = try mappingStorageErrors { () throws(StorageError) in
-                let revisions = try BackupRevisions(backup: backup)
-                try write(revisions, to: staged, progress)
-                let summary = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotSummary(staged) }
-                try FileOperations.renameWithoutReplacing(staged, to: path)
-                return (
-                    revisions.latestRevision, summary, try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
-                )
-            }
-            return Report(backup: manifest, revision: revision, summary: summary, omittedTail: omittedTail, notices: notices)
+        let scratch = try ScratchDirectory(prefix: DataDirectory(path: path).path)
+        defer { withExtendedLifetime(scratch) {} }
+        let (backup, manifest): (String, CopyManifest)
+        var omittedTail: UncommittedTail?
+        if FileOperations.isDirectory(source) {
+            backup = scratch.path + "/backup.db"
+            manifest = try Backup.make(of: source, to: backup, progress: progress, onOmittedTail: { omittedTail = $0 })
+        } else {
+            progress?("verifying the backup", 0, nil)
+            (backup, manifest) = (source, try Backup.inspect(of: source))
         }
+        let staged = scratch.path + "/snapshot.db"
+        let revisions = try BackupRevisions(backup: backup)
+        try write(revisions, to: staged, progress)
+        let summary = try SnapshotSummary(staged)
+        try FileOperations.renameWithoutReplacing(staged, to: path)
+        let notices = try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
+        return Report(
+            backup: manifest, revision: revisions.latestRevision, summary: summary, omittedTail: omittedTail, notices: notices)
     }
 
     /// Converts a verified backup into a snapshot without the trailing digest, for a server that is about to send it.
@@ -87,7 +84,7 @@ package enum EtcdExport {
             progress?("writing revisions", count, nil)
         }
         progress?("hashing and verifying the snapshot", 0, nil)
-        let digest = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotDigest.make(for: path) }
+        let digest = try SnapshotDigest.make(for: path)
         try seek(descriptor, to: SEEK_END, named: path)
         try FileOperations.writeAll(digest[...], to: descriptor, name: path)
         try FileOperations.synchronize(path)
@@ -97,14 +94,12 @@ package enum EtcdExport {
         _ revisions: BackupRevisions, to descriptor: Int32, named name: String, beforeChange: () throws(StorageError) -> Void
     ) throws(StorageError) {
         func append(_ bytes: [UInt8]) throws(StorageError) { try FileOperations.writeAll(bytes[...], to: descriptor, name: name) }
-        var snapshot = try mappingFormatErrors { () throws(EtcdFormatError) in try SnapshotWriter(auth: revisions.access.v3) }
+        var snapshot = try SnapshotWriter(auth: revisions.access.v3)
         try revisions.forEachChange { (state, isDeletion) throws(StorageError) in
             try beforeChange()
-            try append(mappingFormatErrors { () throws(EtcdFormatError) in try snapshot.add(state, isDeletion: isDeletion) })
+            try append(snapshot.add(state, isDeletion: isDeletion))
         }
-        let (end, beginning) = try mappingFormatErrors { () throws(EtcdFormatError) in
-            try snapshot.finish(leases: revisions.leases, compacted: revisions.compacted)
-        }
+        let (end, beginning) = try snapshot.finish(leases: revisions.leases, compacted: revisions.compacted)
         try append(end)
         try seek(descriptor, to: SEEK_SET, named: name)
         try append(beginning)

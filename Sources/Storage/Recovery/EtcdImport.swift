@@ -27,17 +27,19 @@ struct EtcdImport {
 
     /// - Parameter skipsDigest: Accepts a snapshot without verifying its SHA-256 digest.
     init(_ path: String, skipsDigest: Bool, walDirectory: String? = nil) throws(StorageError) {
-        (database, snapshot, log) = try mappingFormatErrors { () throws(EtcdFormatError) in
-            guard FileOperations.isDirectory(path) else {
-                if !skipsDigest { try SnapshotDigest.verify(path) }
-                return (try MVCCDatabase(path), nil, nil)
-            }
-            let snapshots = path + "/member/snap"
-            let snapshot = try LatestSnapshot(snapshots)
-            let database = try Self.database(in: snapshots, for: snapshot)
-            let start = Self.membershipSource(database, snapshot)?.applied ?? snapshot.index
-            return (database, snapshot, try EtcdWAL(walDirectory ?? path + "/member/wal", after: start))
+        guard FileOperations.isDirectory(path) else {
+            if !skipsDigest { try SnapshotDigest.verify(path) }
+            database = try MVCCDatabase(path)
+            snapshot = nil
+            log = nil
+            return
         }
+        let snapshots = path + "/member/snap"
+        let latest = try LatestSnapshot(snapshots)
+        snapshot = latest
+        database = try Self.database(in: snapshots, for: latest)
+        let start = Self.membershipSource(database, latest)?.applied ?? latest.index
+        log = try EtcdWAL(walDirectory ?? path + "/member/wal", after: start)
     }
 
     /// Returns the database if it replaces a snapshot of the v2 store, which an etcd after 3.5 need not have.
@@ -55,13 +57,13 @@ struct EtcdImport {
 
     func addMembersOfDatabase(to systemKeys: inout V2SystemKeys) throws(StorageError) {
         guard let database = Self.membershipSource(database, snapshot) else { return }
-        for member in try mappingFormatErrors({ () throws(EtcdFormatError) in try database.members() }) {
+        for member in try database.members() {
             systemKeys.addMember(id: member.id, json: member.json)
         }
     }
 
     /// Opens the v3 database. Returns nil if the etcd member never served the v3 API.
-    private static func database(in directory: String, for snapshot: LatestSnapshot) throws(EtcdFormatError) -> MVCCDatabase? {
+    private static func database(in directory: String, for snapshot: LatestSnapshot) throws(StorageError) -> MVCCDatabase? {
         guard FileOperations.exists(directory + "/db") else { return nil }
         let database = try MVCCDatabase(directory + "/db")
         guard database.applied < snapshot.index else { return database }
@@ -112,8 +114,8 @@ struct EtcdImport {
             new.advance(toIndex: snapshot?.store?.index ?? 0)
             if let database {
                 for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
-                var keys = try mappingFormatErrors { () throws(EtcdFormatError) in try database.keys() }
-                while let key = try mappingFormatErrors({ () throws(EtcdFormatError) in try keys.next() }) { try new.add(key) }
+                var keys = try database.keys()
+                while let key = try keys.next() { try new.add(key) }
                 new.advance(toRevision: keys.revision, compacted: keys.compacted)
             }
             if let log { try applyCommitted(log, to: new, &systemKeys, &replay, &applied) }
@@ -157,7 +159,7 @@ struct EtcdImport {
                 return try requireNoAuthChange(in: log, from: offset)
             }
             applied = LogPosition(index: max(applied.index, Index(position.index)), term: max(applied.term, Term(position.term)))
-            let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }
+            let (index, effect) = try log.effect(of: offset)
             switch effect {
             case .v2(let command, let time):
                 // Since version 3.5, etcd rejects a TTL update of a directory.
@@ -170,11 +172,11 @@ struct EtcdImport {
                 for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
             case .mvcc(let command):
                 guard let database, index > database.applied else { continue }
-                let requester = try mappingFormatErrors { () throws(EtcdFormatError) in try log.requester(of: offset) }
+                let requester = try log.requester(of: offset)
                 try replay?.apply(command, by: requester, to: new)
             case .auth(let change):
                 guard let database, index > database.applied else { continue }
-                let requester = try mappingFormatErrors { () throws(EtcdFormatError) in try log.requester(of: offset) }
+                let requester = try log.requester(of: offset)
                 try replay?.apply(change, by: requester, seed: "\(log.cluster)/\(position.term)/\(index)")
             case .alarm(let alarm, let isRaised):
                 if let database, index > database.applied { replay?.alarms.set(alarm, isRaised: isRaised) }
@@ -187,7 +189,7 @@ struct EtcdImport {
     func commands(for change: MemberChange, _ systemKeys: V2SystemKeys) throws(StorageError) -> [Command] {
         // The limit on learners is a flag, so only the database shows whether a second one was accepted.
         if change.kind == .addLearner, let database, systemKeys.members.contains(where: \.isLearner),
-            try !mappingFormatErrors({ () throws(EtcdFormatError) in try database.hasSeenMember(change.id) })
+            try !database.hasSeenMember(change.id)
         {
             return []
         }
@@ -197,7 +199,7 @@ struct EtcdImport {
     /// Throws rather than omit an entry that may have enabled authentication or revoked a permission.
     private func requireNoAuthChange(in log: EtcdWAL, from start: Int) throws(StorageError) {
         for offset in start..<log.count {
-            let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }
+            let (index, effect) = try log.effect(of: offset)
             switch effect {
             case .auth: break
             case .v2System(let commands) where commands.contains { $0.path.isBelow(TreePath("/2")) }: break
@@ -224,16 +226,5 @@ struct EtcdImport {
                 "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)")
         }
         return notices
-    }
-}
-
-/// Runs `body` and converts an `EtcdFormatError` to a `StorageError`.
-func mappingFormatErrors<Value>(_ body: () throws(EtcdFormatError) -> Value) throws(StorageError) -> Value {
-    do { return try body() } catch {
-        switch error {
-        case .unreadable: throw .failed(error.description)
-        case .corrupt(let file, let location, let reason): throw .corrupted(file: file, location: location, reason: reason)
-        case .rejected(let text): throw .rejected(text)
-        }
     }
 }

@@ -15,7 +15,7 @@ struct EtcdLogReplay {
 
     init(_ database: MVCCDatabase, log: EtcdWAL?) throws(StorageError) {
         (self.database, auth) = (database, database.auth)
-        alarms = try mappingFormatErrors { () throws(EtcdFormatError) in try EtcdAlarmReplay(database, log: log) }
+        alarms = try EtcdAlarmReplay(database, log: log)
     }
 
     mutating func apply(_ change: LoggedAuthChange, by requester: LoggedRequester, seed: String) throws(StorageError) {

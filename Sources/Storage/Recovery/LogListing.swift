@@ -73,7 +73,7 @@ package struct LogListing: Sendable {
     ///   - onNotice: Receives what the operator should know about the completeness of the listing.
     package func visit(
         _ path: String, progress: ProgressReport? = nil, onNotice: (String) -> Void = { _ in }, _ body: (Line) -> Bool
-    ) throws(RecoveryError) {
+    ) throws(StorageError) {
         let source = try Source(path, timeline: timeline, progress: progress)
         source.notices.forEach(onNotice)
         var index = max(from ?? 1, 1) - 1
@@ -93,13 +93,13 @@ package struct LogListing: Sendable {
             try source.visitLog(after: index, upTo: min(window.lowerBound, last), offer)
             let (start, end) = (max(index, window.lowerBound), min(window.upperBound, last))
             guard shouldContinue, start < end else { continue }
-            try mappingHistoryErrors { () throws(HistoryError) in
+            do throws(HistoryError) {
                 try source.recorded?.visitEntries(after: start, upTo: end, changesOf: selections) { recorded, changes in
                     var line = Line(recorded.entry, isKnownCommitted: true)
                     (line.outcome, line.changes) = (recorded.outcome, changes)
                     return offer(line)
                 }
-            }
+            } catch { throw StorageError(error) }
         }
         if shouldContinue { try source.visitLog(after: index, upTo: last, offer) }
         let end = min(last, source.lastIndex)
@@ -143,18 +143,16 @@ private struct Source {
     private(set) var lastIndex: UInt64 = 0
     private var log: (contents: LogContents, committed: Index)?
 
-    init(_ path: String, timeline: String?, progress: ProgressReport?) throws(RecoveryError) {
+    init(_ path: String, timeline: String?, progress: ProgressReport?) throws(StorageError) {
         if timeline == nil, DataDirectory(path: path).isInitialised || Archive(path) == nil {
             let directory = try ReadOnlyOpen.directory(path)
-            try mappingStorageErrors { () throws(StorageError) in
-                // The log is listed even if the state database is unreadable, although fewer entries are then known to be committed.
-                let tree = try? DirectoryReader.storedState(directory)
-                let contents = try DirectoryReader.logOnly(directory)
-                (log, lastIndex) = ((contents, try contents.knownCommitIndex(stored: tree)), try contents.last().value)
-            }
+            // The log is listed even if the state database is unreadable, although fewer entries are then known to be committed.
+            let tree = try? DirectoryReader.storedState(directory)
+            let contents = try DirectoryReader.logOnly(directory)
+            (log, lastIndex) = ((contents, try contents.knownCommitIndex(stored: tree)), try contents.last().value)
         }
         // The history is opened after the log, so it has the entries that a server has compacted meanwhile.
-        do throws(RecoveryError) {
+        do throws(StorageError) {
             let view = try StoreView(path, timeline: timeline, scope: .changes(from: nil, to: nil), progress: progress)
             let end = view.lastIndex
             (recorded, lastIndex) = (view.recorded, max(lastIndex, end))
@@ -168,14 +166,12 @@ private struct Source {
     }
 
     /// Visits those of the entries that the log still has.
-    func visitLog(after index: UInt64, upTo end: UInt64, _ body: (LogListing.Line) -> Bool) throws(RecoveryError) {
+    func visitLog(after index: UInt64, upTo end: UInt64, _ body: (LogListing.Line) -> Bool) throws(StorageError) {
         guard let (contents, committed) = log else { return }
-        try mappingStorageErrors { () throws(StorageError) in
-            let start = max(Index(index), contents.compactionPoint.position.index)
-            guard start.value < end, start < (try contents.last()) else { return }
-            try contents.visit(from: contents.link(at: start)) { entry, _ in
-                body(LogListing.Line(entry, isKnownCommitted: entry.index <= committed)) && entry.index.value < end
-            }
+        let start = max(Index(index), contents.compactionPoint.position.index)
+        guard start.value < end, start < (try contents.last()) else { return }
+        try contents.visit(from: contents.link(at: start)) { entry, _ in
+            body(LogListing.Line(entry, isKnownCommitted: entry.index <= committed)) && entry.index.value < end
         }
     }
 }

@@ -8,14 +8,14 @@ import StorageFiles
 package enum ReadOnlyOpen {
     /// Returns the data directory at `path`.
     ///
-    /// - Throws: `inaccessible` if the directory is missing or unreadable; `rejected` if it is not an etclite data directory.
-    package static func directory(_ path: String) throws(RecoveryError) -> DataDirectory {
-        guard FileOperations.exists(path) else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
-        guard FileOperations.isDirectory(path) else { throw .inaccessible("\(path) is not a directory") }
+    /// - Throws: `failed` if the directory is missing or unreadable; `rejected` if it is not an etclite data directory.
+    package static func directory(_ path: String) throws(StorageError) -> DataDirectory {
+        guard FileOperations.exists(path) else { throw .failed("\(path): \(FileOperations.errorText(errno))") }
+        guard FileOperations.isDirectory(path) else { throw .failed("\(path) is not a directory") }
         let directory = DataDirectory(path: path)
         for checkedPath in [path, directory.member] where FileOperations.exists(checkedPath) {
             guard access(checkedPath, R_OK | X_OK) == 0 else {
-                throw .inaccessible(
+                throw .failed(
                     "cannot read \(checkedPath): \(FileOperations.errorText(errno)); run this command as the user that runs the server"
                 )
             }
@@ -25,17 +25,17 @@ package enum ReadOnlyOpen {
             guard Archive(path) == nil else {
                 throw .rejected("\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
             }
-            try mappingStorageErrors { () throws(StorageError) in try directory.requireNoRemains() }
+            try directory.requireNoRemains()
             let hint = directory.holdsEtcdFiles ? ": it belongs to etcd" : ": it has no member/log.db"
             throw .rejected("\(path) is not an etclite data directory\(hint)")
         }
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
             guard access(file, R_OK) == 0 else {
-                throw .inaccessible(
+                throw .failed(
                     "cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
             }
         }
-        try mappingStorageErrors { () throws(StorageError) in try directory.requireSupportedFormat() }
+        try directory.requireSupportedFormat()
         return directory
     }
 
@@ -44,9 +44,9 @@ package enum ReadOnlyOpen {
     /// On a running member of a cluster, only the state database shows that an entry was committed, and it lags by up to a
     /// second. This function waits until it covers the entries that were in the log when first opened, so that no write
     /// acknowledged earlier is omitted.
-    static func reader(_ path: String) throws(RecoveryError) -> DirectoryReader {
+    static func reader(_ path: String) throws(StorageError) -> DirectoryReader {
         let directory = try directory(path)
-        return try mappingStorageErrors { () throws(StorageError) in try reader(of: directory) }
+        return try reader(of: directory)
     }
 
     static func reader(of directory: DataDirectory) throws(StorageError) -> DirectoryReader {
@@ -74,7 +74,7 @@ package enum ReadOnlyOpen {
     }
 
     /// Throws unless `path` is a readable file that starts with the SQLite header.
-    static func validateBackupFile(_ path: String) throws(RecoveryError) {
+    static func validateBackupFile(_ path: String) throws(StorageError) {
         if FileOperations.isDirectory(path) {
             guard Archive(path) == nil else {
                 throw .rejected("\(path) is an archive; to restore from it, name it with --archive")
@@ -95,7 +95,7 @@ package enum ReadOnlyOpen {
         }
         // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-        guard descriptor >= 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
+        guard descriptor >= 0 else { throw .failed("\(path): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
         let magic = Array("SQLite format 3\0".utf8)
         var header = [UInt8](repeating: 0, count: magic.count)

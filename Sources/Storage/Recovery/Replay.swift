@@ -46,7 +46,7 @@ package struct Replay: Sendable {
 
     package func run(
         _ path: String, into new: String, progress: ProgressReport? = nil
-    ) throws(RecoveryError) -> Report {
+    ) throws(StorageError) -> Report {
         let directory = try ReadOnlyOpen.directory(path)
         return try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) -> Report in

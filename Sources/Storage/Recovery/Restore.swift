@@ -52,34 +52,36 @@ package struct Restore: Sendable {
     }
 
     /// - Parameter source: An etclite backup, an etcd snapshot, or an etcd data directory.
-    package func run(_ source: String, into path: String) throws(RecoveryError) -> Report {
+    package func run(_ source: String, into path: String) throws(StorageError) -> Report {
         try run(source, with: DirectoryBuilder(path))
     }
 
     /// For a caller that has claimed the new directory already. The source may be in the builder's scratch directory.
-    package func run(_ source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
+    package func run(_ source: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
         let directory = DataDirectory(path: builder.path)
         guard let walDirectory else { return try build(from: source, with: builder) }
-        try mappingStorageErrors { () throws(StorageError) in
-            try directory.requireUsable(walDirectory: walDirectory)
-            try WALDirectory(path: walDirectory).requireVacant(for: directory)
-        }
+        try directory.requireUsable(walDirectory: walDirectory)
+        try WALDirectory(path: walDirectory).requireVacant(for: directory)
         // After a crash between the two steps the directory is complete, and the server moves the log when it starts.
         let report = try build(from: source, with: builder)
-        try mappingStorageErrors { () throws(StorageError) in try directory.moveLog(to: walDirectory) }
+        try directory.moveLog(to: walDirectory)
         return report
     }
 
-    private func build(from source: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
+    private func build(from source: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
         let backup = builder.scratch + "/imported.db"
         if ReleaseCandidateBackup.isOne(source) {
-            try mappingStorageErrors { () throws(StorageError) in try ReleaseCandidateBackup.convert(source, to: backup) }
+            try ReleaseCandidateBackup.convert(source, to: backup)
             return try restore(backup, with: builder)
         }
         guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
-        let (outcome, owner) = try mappingStorageErrors { () throws(StorageError) in
+        let outcome: EtcdImport.Outcome
+        let owner: UInt64?
+        // The scope ends the import, and so frees its memory, before the restore begins.
+        do {
             let etcd = try EtcdImport(source, skipsDigest: skipsDigest)
-            return (try etcd.write(to: backup), etcd.log?.node)
+            outcome = try etcd.write(to: backup)
+            owner = etcd.log?.node
         }
         let alarms = outcome.corruptMembers.map { "etcd has a CORRUPT alarm for member \(MemberID($0))" }
         // A snapshot does not record which member it is from.
@@ -108,11 +110,10 @@ package struct Restore: Sendable {
         return report
     }
 
-    private func restore(_ file: String, with builder: DirectoryBuilder) throws(RecoveryError) -> Report {
-        try ReadOnlyOpen.validateBackupFile(file)
-        let source = try mappingStorageErrors { () throws(StorageError) in try BackupFile.verify(file) }
-        let options = try mappingStorageErrors { () throws(StorageError) in try self.options(for: Origin(source)) }
-        let notices = try mappingStorageErrors { () throws(StorageError) in try ExcludedPrefixes.notices(forFile: file) }
+    private func restore(_ file: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
+        let source = try Backup.inspect(of: file)
+        let options = try self.options(for: Origin(source))
+        let notices = try ExcludedPrefixes.notices(forFile: file)
         try builder.build(
             { (directory: DataDirectory) throws(StorageError) in
                 let manifest = try BackupFile.restore(file, into: directory, as: options)

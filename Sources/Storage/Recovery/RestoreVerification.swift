@@ -34,37 +34,36 @@ package struct RestoreVerification: Sendable {
         _ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, scratchParent: String? = nil,
         progress: ProgressReport? = nil
     )
-        throws(RecoveryError)
+        throws(StorageError)
     {
-        guard remote != nil || access(path, R_OK) == 0 else { throw .inaccessible("\(path): \(FileOperations.errorText(errno))") }
-        let scratch = try mappingStorageErrors { () throws(StorageError) in
-            try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
-        }
+        guard remote != nil || access(path, R_OK) == 0 else { throw .failed("\(path): \(FileOperations.errorText(errno))") }
+        let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         defer { withExtendedLifetime(scratch) {} }
         guard remote != nil || FileOperations.isDirectory(path) else {
             do {
                 backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data").backup
-            } catch .inaccessible(let text) {
-                throw .inaccessible("\(text); if the scratch directory is the cause, choose another place with --scratch-dir")
             } catch {
-                if case .newerFormat = error { hasNewerFormat = true }
-                problems.append(error.description)
+                guard !error.isIOFailure else {
+                    throw .failed("\(error); if the scratch directory is the cause, choose another place with --scratch-dir")
+                }
+                report(error)
             }
             return
         }
-        guard !FileOperations.exists(DataDirectory(path: path).member) else {
-            throw .rejected(
-                "\(path) is a data directory; run etcliteutl check \(path), or etcliteutl verify \(path)/member/history")
+        let archive: Archive
+        do throws(StorageError) {
+            archive = try Archive.require(path, source: ArchiveSource(remote: remote, scratchPrefix: scratch.path + "/files"))
+        } catch .rejected(let text) where remote == nil {
+            throw .rejected("\(path) is not an etclite data directory, and \(text)")
         }
-        let archive = try Archive.require(path, source: ArchiveSource(remote: remote, scratchPrefix: scratch.path + "/files"))
-        for directory in try timeline.map({ (id) throws(RecoveryError) in [try archive.open(timeline: id).path] })
+        for directory in try timeline.map({ (id) throws(StorageError) in [try archive.open(timeline: id).path] })
             ?? archive.directories
         {
             var result = TimelineResult(path: directory, timeline: Archive.timeline(of: directory))
             do throws(StorageError) { try test(&result, from: archive.source, in: scratch.path, progress) } catch .diskFull(
                 let text)
             {
-                throw .inaccessible("no space left on the device: \(text); choose another place with --scratch-dir")
+                throw .failed("no space left on the device: \(text); choose another place with --scratch-dir")
             } catch { report(error) }
             timelines.append(result)
         }

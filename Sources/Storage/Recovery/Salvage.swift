@@ -31,7 +31,7 @@ package struct Salvage: Sendable {
         package let notices: [String]
     }
 
-    package func run(_ path: String, into new: String, progress: ProgressReport? = nil) throws(RecoveryError) -> Report {
+    package func run(_ path: String, into new: String, progress: ProgressReport? = nil) throws(StorageError) -> Report {
         let builder = try DirectoryBuilder(new)
         let source = try Source(path, progress: progress)
         let work = builder.scratch
@@ -43,7 +43,7 @@ package struct Salvage: Sendable {
             ).write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
             try FileOperations.remove(work + "/rows.db")
         } catch {
-            guard source.canReplay else { throw RecoveryError(error) }
+            guard source.canReplay else { throw error }
             throw .rejected("\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
         }
         salvaged.losses.problems += source.problems
@@ -69,7 +69,7 @@ private struct Source {
     private(set) var problems: [String] = []
     private(set) var notices: [String] = []
 
-    init(_ path: String, progress: ProgressReport?) throws(RecoveryError) {
+    init(_ path: String, progress: ProgressReport?) throws(StorageError) {
         guard FileOperations.isDirectory(path) || !FileOperations.exists(path) else {
             file = path
             return

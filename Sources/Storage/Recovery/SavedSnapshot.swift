@@ -30,16 +30,14 @@ package struct SavedSnapshot {
     /// Scripts name a member's own database as `DIR/member/snap/db`. For an etclite data directory, that means a backup of it.
     ///
     /// - Parameter scratchParent: Where to put that backup; nil uses `TMPDIR`.
-    package init(_ path: String, scratchParent: String? = nil) throws(RecoveryError) {
+    package init(_ path: String, scratchParent: String? = nil) throws(StorageError) {
         let suffix = "member/snap/db"
         let directory = DataDirectory(path: path.dropLast(suffix.count) + ".")
         guard path.hasSuffix(suffix), directory.isInitialised, !directory.holdsEtcdFiles else {
             (self.path, scratch) = (path, nil)
             return
         }
-        let scratch = try mappingStorageErrors { () throws(StorageError) in
-            try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
-        }
+        let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         (self.path, self.scratch) = (scratch.path + "/backup.db", scratch)
         var omitted: UncommittedTail?
         _ = try Backup.make(of: directory.path, to: self.path, onOmittedTail: { omitted = $0 })
@@ -52,7 +50,7 @@ package struct SavedSnapshot {
     /// True for a file in etcd's format that was copied from a data directory, or cut short at a page boundary.
     package var lacksDigest: Bool { SnapshotSummary.isEtcdSnapshot(path) && (FileOperations.size(path) ?? 0) % 512 == 0 }
 
-    package func status() throws(RecoveryError) -> Status {
+    package func status() throws(StorageError) -> Status {
         defer { withExtendedLifetime(scratch) {} }
         guard SnapshotSummary.isEtcdSnapshot(path) else {
             let manifest = try Backup.inspect(of: path)
@@ -60,36 +58,36 @@ package struct SavedSnapshot {
                 hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: manifest.revision, keys: manifest.keys,
                 bytes: FileOperations.size(path) ?? 0)
         }
-        let found = try readingEtcdFile { () throws(EtcdFormatError) in try SnapshotSummary(path) }
+        let found = try SnapshotSummary(path)
         return Status(hash: found.hash, revision: found.revision, keys: found.pairs, bytes: found.bytes)
     }
 
     /// Returns the hash that the HashKV call of the file's own kind of server would.
     ///
     /// - Parameter revision: 0 for the latest.
-    package func hash(revision: Int64) throws(RecoveryError) -> Hash {
+    package func hash(revision: Int64) throws(StorageError) -> Hash {
         defer { withExtendedLifetime(scratch) {} }
         if SnapshotSummary.isEtcdSnapshot(path) {
-            let history = try readingEtcdFile { () throws(EtcdFormatError) in try StoredChangesHash(path) }
+            let history = try StoredChangesHash(path)
             return try hash(revision, latest: history.latestRevision, compacted: history.compacted) {
-                revision throws(RecoveryError) in
-                try readingEtcdFile { () throws(EtcdFormatError) in try history.value(at: revision) }
+                revision throws(StorageError) in
+                try history.value(at: revision)
             }
         }
         guard !FileOperations.isDirectory(path) else {
             throw .rejected("\(path) is a directory; name a snapshot, or \(path)/member/snap/db")
         }
         _ = try Backup.inspect(of: path)
-        let store = try mappingStorageErrors { () throws(StorageError) in try BackupRevisions(backup: path) }
-        return try hash(revision, latest: store.latestRevision, compacted: store.compacted) { revision throws(RecoveryError) in
+        let store = try BackupRevisions(backup: path)
+        return try hash(revision, latest: store.latestRevision, compacted: store.compacted) { revision throws(StorageError) in
             var sum = KeyValueHash(revision: revision)
-            try mappingStorageErrors { () throws(StorageError) in try store.forEachKey(at: revision) { sum.add($0) } }
+            try store.forEachKey(at: revision) { sum.add($0) }
             return sum.value
         }
     }
 
-    private func hash(_ wanted: Int64, latest: Int64, compacted: Int64, _ value: (Int64) throws(RecoveryError) -> UInt32)
-        throws(RecoveryError) -> Hash
+    private func hash(_ wanted: Int64, latest: Int64, compacted: Int64, _ value: (Int64) throws(StorageError) -> UInt32)
+        throws(StorageError) -> Hash
     {
         let revision = wanted > 0 ? wanted : latest
         guard revision <= latest else { throw .rejected("mvcc: required revision is a future revision; the latest is \(latest)") }
@@ -97,9 +95,5 @@ package struct SavedSnapshot {
             throw .rejected("mvcc: required revision has been compacted; the earliest is \(compacted)")
         }
         return Hash(hash: try value(revision), revision: revision, compacted: compacted == 0 ? -1 : compacted)
-    }
-
-    private func readingEtcdFile<Value>(_ body: () throws(EtcdFormatError) -> Value) throws(RecoveryError) -> Value {
-        try mappingStorageErrors { () throws(StorageError) in try mappingFormatErrors(body) }
     }
 }

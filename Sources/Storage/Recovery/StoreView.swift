@@ -48,7 +48,7 @@ package final class StoreView {
     ///
     /// - Parameter timeline: Selects one timeline of an archive that has several.
     package init(_ path: String, timeline: String? = nil, scope: Scope = .everything, progress: ProgressReport? = nil)
-        throws(RecoveryError)
+        throws(StorageError)
     {
         (self.path, self.timeline) = (path, timeline)
         let directory = DataDirectory(path: path)
@@ -59,21 +59,20 @@ package final class StoreView {
         isDiverged = kind == .directory && CorruptionMarker(in: directory).isDiverged
         guard kind != .backup else {
             _ = try Backup.inspect(of: path)
-            store = try mappingStorageErrors { () throws(StorageError) in try RecordedStore(backup: path) }
+            store = try RecordedStore(backup: path)
             unconfirmedTail = nil
             return
         }
-        let files = try archive?.open(timeline: timeline)
-        if files == nil, HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
-        var unconfirmed: UncommittedTail?
-        store = try mappingStorageErrors { () throws(StorageError) in
-            if let files { return try RecordedStore(archive: files.open(for: scope, progress: progress)) }
-            try directory.requireSupportedFormat()
-            let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
-            if case .success(let reader) = reader { unconfirmed = reader.unconfirmedTail }
-            return try RecordedStore(directory, reader: reader, progress: progress)
+        if let archive {
+            store = try RecordedStore(archive: archive.open(timeline: timeline).open(for: scope, progress: progress))
+            unconfirmedTail = nil
+            return
         }
-        unconfirmedTail = unconfirmed
+        if HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
+        try directory.requireSupportedFormat()
+        let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
+        unconfirmedTail = try? reader.get().unconfirmedTail
+        store = try RecordedStore(directory, reader: reader, progress: progress)
     }
 
     /// The entries with their outcomes, including committed ones that only the log has yet.
@@ -116,28 +115,6 @@ package final class StoreView {
                 "\(staleness). The last readable state is that of index \(lastIndex); name that index to read it")
         }
         return try recorded.index(at: moment ?? .latest, in: space, followedBy: sequel, last: lastIndex)
-    }
-
-    /// Resolves the moment after which changes are listed, which may be before the first entry.
-    package func index(since moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64 {
-        do { return try index(at: moment, in: space) } catch {
-            guard let index = error.initialIndex else { throw error }
-            return index
-        }
-    }
-
-    /// Visits the recorded entries after `start` and up to `end`, in order, until `body` returns false.
-    package func visitEntries(after start: UInt64, upTo end: UInt64, _ body: (RecordedEntry) -> Bool) throws(HistoryError) {
-        guard kind != .backup else { throw .unreadable("a backup has no log entries; read a data directory or an archive") }
-        try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-            var last = start
-            while last < end {
-                let entries = try segment.entries(after: last, upTo: end)
-                guard entries.allSatisfy(body) else { return false }
-                last += UInt64(entries.count)
-            }
-            return true
-        }
     }
 
     /// Counts the selected changes between each two neighbours of `bounds`, which are indexes in ascending order and may repeat.
@@ -191,6 +168,21 @@ package final class StoreView {
         return found
     }
 
+    /// Adds the selected keys that exist at `index` to `usage`, without v2's directories.
+    package func usage(of keys: KeySelection, at index: UInt64, _ usage: PrefixUsage, progress: ProgressReport? = nil)
+        throws(HistoryError) -> UsageReport
+    {
+        var usage = usage
+        var count: UInt64 = 0
+        try scan(keys, at: index) { key, state in
+            if !state.isDirectory { usage.add(key: key, valueBytes: state.value.count) }
+            count += 1
+            if count % 10_000 == 0 { progress?("counting keys", count, nil) }
+            return .next
+        }
+        return usage.report
+    }
+
     private var mayBeRecording: Bool {
         guard let window = changes.windows.last else { return true }
         var client = Self.recorderClient
@@ -229,16 +221,4 @@ package final class StoreView {
         }
         return isFound
     }
-}
-
-extension RecoveryError {
-    package init(_ error: HistoryError) {
-        // The general message for an unreadable history advises asking another member.
-        if case .unreadable(let reason) = error { self = .rejected(reason) } else { self = .rejected(error.message) }
-    }
-}
-
-/// Runs `body` and converts a `HistoryError` to a `RecoveryError`.
-func mappingHistoryErrors<Value>(_ body: () throws(HistoryError) -> Value) throws(RecoveryError) -> Value {
-    do { return try body() } catch { throw RecoveryError(error) }
 }

@@ -18,18 +18,16 @@ package struct Survivor: Sendable {
     package private(set) var status: DirectoryStatus?
     package private(set) var corruption: Check.Corruption?
     package fileprivate(set) var exclusion: (kind: Exclusion, reason: String)?
-    /// Whether a later release wrote the directory.
-    private(set) var hasNewerFormat = false
+    /// Set if a later release wrote the directory.
+    private(set) var newerFormat: StorageError?
 
     /// Verifies the whole directory, because the new cluster will have no other copy.
     init(_ path: String, progress: ProgressReport?) {
         self.path = path
-        do throws(RecoveryError) {
+        do throws(StorageError) {
             let directory = try ReadOnlyOpen.directory(path)
-            try mappingStorageErrors { () throws(StorageError) in
-                let log = try DirectoryReader.logOnly(directory)
-                (identity, last) = (log.identity, try log.verifiedTail(rows: 1).position)
-            }
+            let log = try DirectoryReader.logOnly(directory)
+            (identity, last) = (log.identity, try log.verifiedTail(rows: 1).position)
             let findings = try Check.run(path, progress: progress).findings
             corruption = Check.Corruption(findings, in: path)
             let marker = CorruptionMarker(in: directory)
@@ -43,9 +41,9 @@ package struct Survivor: Sendable {
         if exclusion == nil, member?.isRemoved == true { exclusion = (.removed, "it was removed from the cluster") }
     }
 
-    private mutating func exclude(as kind: Exclusion, _ error: RecoveryError) {
+    private mutating func exclude(as kind: Exclusion, _ error: StorageError) {
         exclusion = (kind, error.description)
-        if case .newerFormat = error { hasNewerFormat = true }
+        if error.isNewerFormat { newerFormat = error }
     }
 
     /// The member's own record.
@@ -78,10 +76,10 @@ package struct SurvivorChoice: Sendable {
     package let isAmbiguous: Bool
 
     /// - Throws: If a directory has a newer format. It is probably the best one, so no other may be recommended.
-    package init(_ paths: [String], progress: ProgressReport? = nil) throws(RecoveryError) {
+    package init(_ paths: [String], progress: ProgressReport? = nil) throws(StorageError) {
         var found = paths.map { path in Survivor(path, progress: progress.map { report in { report("\(path): \($0)", $1, $2) } })
         }
-        if let reason = found.first(where: \.hasNewerFormat)?.exclusion?.reason { throw .newerFormat(reason) }
+        if let error = found.compactMap(\.newerFormat).first { throw error }
         // A directory without a timeline stands for its cluster only if no other one of that cluster has a timeline.
         let known = Set(found.compactMap { $0.timeline?.cluster })
         let candidates = found.filter { one in one.timeline != nil || one.identity.map { !known.contains($0.cluster) } == true }

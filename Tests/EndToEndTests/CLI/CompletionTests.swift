@@ -81,7 +81,7 @@ struct CompletionTests {
         let text = String(decoding: try Files.read(path), as: UTF8.self)
         let words = [
             "etclite": ["initial\\-cluster\\-state", "NOTIFY_SOCKET"], "etclitectl": ["member add", "swap\\-with\\-value"],
-            "etcliteutl": ["\\-\\-bump\\-index"],
+            "etcliteutl": ["\\-\\-bump\\-revision"],
         ]
         for word in words[name] ?? [] { #expect(text.contains(word), "\(word)") }
         try Program.skipUnlessInstalled("man")

@@ -62,7 +62,7 @@ struct OfflineHistoryTests {
             #expect(try objects(output("history", data, "/app/json", "--limit", "1", "--json")).count == 1)
             let differences = try objects(output("diff", data, "/", "--from", before, "--json"))
             #expect(differences.map { $0["change"] as? String } == ["deleted", "deleted", "added"])
-            #expect(try output("diff", data, "/app/", "--from", "0") == "")
+            #expect(try output("diff", data, "/app/", "--from", "0") == "No differences.\n")
             let usage = try objects(output("du", data, "--at", before, "--json"))
             #expect(usage.first?["keys"] as? Int == 2 && usage.first?["bytes"] as? Int == 33)
             #expect(try failure("get", data, "/other", "--v3", "--at", "99999").contains("beyond the retained history"))
@@ -109,7 +109,7 @@ struct OfflineHistoryTests {
         }
         #expect(try failure("history", archive, "k").contains("--timeline"))
         #expect(try failure("restore", archive, "--data-dir", testDir("new")).contains("name it with --archive"))
-        #expect(try failure("check", archive).contains("use etcliteutl verify"))
+        #expect(try failure("backup", archive, testDir("backup")).contains("use etcliteutl verify"))
         #expect(
             try timelines.map { try output("get", archive, "k", "--v3", "--at", "@2", "--timeline", $0) } == [
                 "first\n", "second\n",
@@ -165,7 +165,7 @@ struct OfflineHistoryTests {
             let directory = cluster.members[number % 3].directory
             let listed = try objects(output("ls", directory, snapshot.api, "-r", "--json", "--at", "@\(snapshot.revision)"))
             let values = listed.compactMap { object in
-                (object["value"] as? String).map { ((object["key"] ?? object["path"]) as? String ?? "", $0) }
+                (object["value"] as? String).map { (object["key"] as? String ?? "", $0) }
             }
             #expect(Dictionary(uniqueKeysWithValues: values) == snapshot.values, "seed \(seed), write \(number)")
         }

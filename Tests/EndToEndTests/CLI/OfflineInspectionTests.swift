@@ -91,13 +91,13 @@ struct OfflineInspectionTests {
         let server = try Server(testDir("data"))
         try write(to: server)
         try server.stop()
-        #expect(try lines("check", server.directory).last?.contains("history files") == true)
+        #expect(try lines("check", server.directory).contains { $0.contains(/history: +[1-9]/) })
         let history = server.directory + "/member/history/"
         let segment = history + (try #require(Files.names(history).first { $0.hasPrefix("log-") && $0.hasSuffix(".db") }))
         let offset = try #require(Data(try Files.read(segment)).range(of: Data("/leased".utf8))).lowerBound
         try Files.overwrite(segment, at: offset, [0])
         let check = try Program.etcliteutl("check", server.directory)
-        #expect(check.termination == .exit(1) && check.text.contains("error: \(segment)"), "\(check.text)")
+        #expect(check.termination == .exit(1) && check.text.contains("problem: \(segment)"), "\(check.text)")
         #expect(try Run("sh", ["-c", String(try #require(check.text.split(separator: "\n").last))]).succeeded)
         #expect(try Program.etcliteutl("check", server.directory).succeeded)
     }

@@ -51,11 +51,10 @@ struct KubernetesDecodingTests {
         try #require(try eventually(within: 180) { try kubernetes.names("serviceaccounts").contains("serviceaccount/default") })
         try kubectl("apply", "--validate=false", "-f", Repository.root + "/Tests/EndToEndTests/Clients/kubernetes-kinds.yaml")
         let texts = Self.ambiguousStrings
-        let widget = JSONValue(fields: [
-            ("apiVersion", JSONValue("example.com/v1")), ("kind", JSONValue("Widget")),
-            ("metadata", JSONValue(fields: [("name", JSONValue("strings"))])), ("list", .array(texts.map { JSONValue($0) })),
-            ("map", JSONValue(fields: texts.map { ($0, JSONValue($0)) })),
-        ])
+        let widget: JSONValue = [
+            "apiVersion": "example.com/v1", "kind": "Widget", "metadata": ["name": "strings"] as JSONValue, "list": texts,
+            "map": JSONValue.object(texts.map { (Array($0.utf8), JSONValue($0)) }),
+        ]
         let (path, file) = ("/apis/example.com/v1/namespaces/default/widgets", store.testDir("widget.json"))
         try Files.write(Array(widget.line.utf8), to: file)
         try #require(try eventually(within: 90) { try kubernetes.kubectl("create", "--raw", path, "-f", file).succeeded })

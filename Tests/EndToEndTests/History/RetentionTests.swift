@@ -143,7 +143,7 @@ struct RetentionTests {
         statvfs(disk.path, &status)
         let filler = Int(status.f_bavail * status.f_frsize) - (needed - 1 << 20)
         try Files.write([UInt8](repeating: 1, count: filler), to: disk.path + "/filler")
-        let backup = try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
+        let backup = try Program.etcliteutl("backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
         #expect(backup.succeeded, "\(backup.text)")
     }
 

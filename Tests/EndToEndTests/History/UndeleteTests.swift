@@ -231,7 +231,7 @@ struct UndeleteTests {
         let others = ["/k8s/secrets/shop/sealed": "k8s:enc:aescbc:v1:key:x", "/k8s/secrets/shop/other": object("other")]
         try store.put(keys.merging(others) { $1 })
         let backup = store.testDir("backup.db")
-        try #require(try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(store.server.port)", backup).succeeded)
+        try #require(try Program.etcliteutl("backup", "--endpoints", "http://127.0.0.1:\(store.server.port)", backup).succeeded)
         for key in try store.values().keys where key != namespace { try store.delete(key) }
         let output = try kube(
             ["undelete", "deployment", "web", "-n", "shop", "--source", backup, "--yes", "--wait", "0s"], store)

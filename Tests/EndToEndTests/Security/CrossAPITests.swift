@@ -26,7 +26,7 @@ struct CrossAPITests {
         for line in ["get /a", "-u root:three get /a", "auth enable", "-u root:early auth enable", "member list"] {
             #expect(try !ctl(server.port, api: 2, line).succeeded, "\(line)")
         }
-        let backup = ["backup", "--endpoint", "http://127.0.0.1:\(server.port)", "--username"]
+        let backup = ["backup", "--endpoints", "http://127.0.0.1:\(server.port)", "--user"]
         #expect(try !Run(Program.offlineTool, backup + ["root:early", testDir("no.db")]).succeeded)
         #expect(try Run(Program.offlineTool, backup + ["root:three", testDir("yes.db")]).succeeded)
         try requireSuccess(server.port, api: 3, "--user root:three member list", "--user root:three endpoint status --cluster")

@@ -95,9 +95,9 @@ struct EncryptionTests {
         }
 
         let backup = try Program.etcliteutl(
-            "backup", "--endpoint", member.url, "--ca-file", "\(member.certificates)/ca.pem", "--cert-file",
+            "backup", "--endpoints", member.url, "--cacert", "\(member.certificates)/ca.pem", "--cert",
             "\(member.certificates)/member.pem",
-            "--key-file", "\(member.certificates)/member-key.pem", testDir("backup.db"))
+            "--key", "\(member.certificates)/member-key.pem", testDir("backup.db"))
         #expect(backup.succeeded, "\(backup.text)")
 
         let metrics = try member.curl("/metrics").text
@@ -215,7 +215,7 @@ struct EncryptionTests {
         #expect(try status("/v2/auth/users", as: "alice", ["-u", "root:r"]) == "200")
         #expect(try status("/v2/auth/users", as: "root", ["-u", "root:wrong"]) == "401")
         try member.stop()
-        let log = try Program.etcliteutl("log", member.directory, "--user", "alice")
+        let log = try Program.etcliteutl("log", member.directory, "--by", "alice")
         #expect(log.text.contains("alice@127.0.0.1:"), "\(log.text)")
     }
 

@@ -46,15 +46,15 @@ struct UsersAndRolesTests {
         let backup = try root(server.client()).request("GET", "/etclite/backup")
         #expect(backup.status == 200)
         try Files.write(backup.body, to: testDir("backup.db"))
-        let hot = ["backup", "--endpoint", "http://127.0.0.1:\(server.port)"]
+        let hot = ["backup", "--endpoints", "http://127.0.0.1:\(server.port)"]
         #expect(try Run(Program.offlineTool, hot + [testDir("none.db")]).text.contains("the server returned 401 Unauthorized"))
-        #expect(try Run(Program.offlineTool, hot + ["--username", "root:\(Self.secret)", testDir("flag.db")]).succeeded)
+        #expect(try Run(Program.offlineTool, hot + ["--user", "root:\(Self.secret)", testDir("flag.db")]).succeeded)
         let variable = try Run(
             Program.offlineTool, hot + [testDir("variable.db")], environment: ["ETCDCTL_USERNAME": "root:\(Self.secret)"])
         #expect(variable.succeeded, "\(variable.text)")
         #expect(try server.stop() == .signal(SIGTERM))
 
-        let log = try Program.etcliteutl("log", server.directory, "--user", "alice")
+        let log = try Program.etcliteutl("log", server.directory, "--by", "alice")
         #expect(
             log.succeeded && log.text.contains("alice@127.0.0.1:") && log.text.contains("/app/a")
                 && !log.text.contains("createUser"), "\(log.text)")

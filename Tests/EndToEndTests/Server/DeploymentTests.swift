@@ -82,7 +82,7 @@ struct DeploymentTests {
     }
 
     @Test(arguments: [
-        ("io-threads: 65", "between 1 and 64"), ("history-retention: 7d", "such as 90m or 168h"),
+        ("io-threads: 65", "between 1 and 64"), ("history-retention: 1w", "such as 90m or 7d"),
         ("history-max-bytes: 10GB", "without a unit"), ("auto-heal: maybe", "true or false"),
     ])
     func ownSettingsInAConfigFileAreReadAsFlags(line: String, advice: String) throws {
@@ -124,7 +124,7 @@ struct DeploymentTests {
         for history in [try ctl("history", "k").text, try ctl("history", "--v2", "/old").text] {
             #expect(history.contains(",CN=root%40example"), "\(history)")
         }
-        let backup = try Program.etcliteutl("backup", "--endpoint", member.url, testDir("saved.db"), environment: variables)
+        let backup = try Program.etcliteutl("backup", "--endpoints", member.url, testDir("saved.db"), environment: variables)
         #expect(backup.succeeded, "\(backup.text)")
     }
 }

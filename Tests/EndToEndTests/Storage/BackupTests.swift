@@ -30,11 +30,11 @@ struct BackupTests {
         }
         for number in 1...3 {
             let run = try Program.etcliteutl(
-                "backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("hot\(number)"), "--json")
+                "backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("hot\(number)"), "--json")
             #expect(run.succeeded, "\(run.text)")
             let index = try client.put("/index", "\(number)").index
             let report = try JSONDecoder().decode(BackupReport.self, from: Data(run.text.utf8))
-            #expect(report.keysIndex >= before.highestIndex && report.keysIndex <= index)
+            #expect(report.v2Index >= before.highestIndex && report.v2Index <= index)
         }
         let plain = try client.request("GET", "/etclite/backup")
         #expect(plain.status == 200 && plain.headers["content-length"] == "\(plain.body.count)")
@@ -72,7 +72,7 @@ struct BackupTests {
     }
 
     private struct BackupReport: Decodable {
-        let keysIndex: UInt64
+        let v2Index: UInt64
     }
 
     @Test(
@@ -84,7 +84,7 @@ struct BackupTests {
         #expect(try Program.etcliteutl("backup", directory, testDir("cold")).succeeded)
         #expect(try Sample.fingerprint(directory) == before)
         #expect(
-            try Program.etcliteutl("restore", testDir("cold"), "--data-dir", testDir("new"), "--bump-index", "1000").succeeded)
+            try Program.etcliteutl("restore", testDir("cold"), "--data-dir", testDir("new"), "--bump-revision", "1000").succeeded)
         let server = try Server(testDir("new"))
         try ledger.expectNoViolations(on: server)
         #expect(try server.client().put("/new", "1").index > ledger.highestIndex + 1000)

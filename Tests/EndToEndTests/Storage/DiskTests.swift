@@ -104,7 +104,7 @@ struct DiskTests {
         Files.remove(disk.path + "/filler")
         #expect(try eventually { try client.put("/last", "1").isSuccess })
         for number in 0..<acknowledged { #expect(try client.get("/new/\(number)").isSuccess) }
-        let run = try Program.etcliteutl("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("backup"))
+        let run = try Program.etcliteutl("backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("backup"))
         #expect(run.succeeded, "\(run.text)")
     }
 

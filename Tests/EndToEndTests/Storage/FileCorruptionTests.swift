@@ -74,9 +74,9 @@ struct FileCorruptionTests {
             let outcome = try start(directory, naming: file, ledger, context)
             if case .rejected = outcome {
                 rejected += 1
-                #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl check")
+                #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl verify")
             } else if file == "log.db-wal" {
-                #expect(check.succeeded, "\(context): the server accepts a directory that fails etcliteutl check: \(check.text)")
+                #expect(check.succeeded, "\(context): the server accepts a directory that fails etcliteutl verify: \(check.text)")
             }
         }
         #expect(areEnoughDetected(), "only \(found) flips were detected; the offsets may be missing the data")

@@ -110,7 +110,7 @@ struct PointInTimeRestoreTests {
 
     @Test func backupStreamsThroughPipes() throws {
         try server.restart()
-        for source in ["data", "--endpoint http://127.0.0.1:\(server.port)"] {
+        for source in ["data", "--endpoints http://127.0.0.1:\(server.port)"] {
             let run = try shell("rm -rf new; $U backup \(source) - | tee b.db | $U restore - --data-dir new && $U verify - <b.db")
             #expect(run.succeeded && run.text.contains("source member:") && run.text.contains("ok: no problem"), "\(run.text)")
             #expect(try succeed("get", testDir("new"), "--v3", "/k") == "11\n")

@@ -137,7 +137,7 @@ extension RebuildTests {
         let counts: [Int] = [live.revision, live.compactedRevision, live.keys, live.leases]
         #expect(counts == [8, 4, 5, 1])
         let served = try V3JSONClient(port: server.port).range("/k/").states
-        _ = try toolOutput("backup", "--endpoint", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
+        _ = try toolOutput("backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
         server.kill()
 
         #expect(try toolOutput("status", testDir("data")).contains("5 keys, 1 leases"))
@@ -170,18 +170,19 @@ extension RebuildTests {
         server.kill()
         _ = try toolOutput("backup", testDir("data"), testDir("backup.db"))
         let leased =
-            #"{"createRevision":8,"key":"/k/leased","lease":"000000000000001a","modRevision":8,"value":"l","version":1}"# + "\n"
+            #"{"api":"v3","key":"/k/leased","value":"l","createRevision":8,"modRevision":8,"version":1,"lease":"000000000000001a"}"#
+            + "\n"
         for source in [testDir("data"), testDir("backup.db")] {
             #expect(try toolOutput("ls", source, "--v3") == "X'1B63'\n/k/leased\n/k/long\n/k/short\n/k/txn\n")
             #expect(try toolOutput("ls", source, "--v3", "/k/le", "--json") == leased)
             #expect(try toolOutput("get", source, "--v3", "/k/leased", "--json") == leased)
             #expect(try toolOutput("get", source, "--v3", "/k/long") == Self.long + "\n")
             #expect(try toolOutput("get", source, "--v3", "X'1B63'") == "reset\n")
-            #expect(try toolOutput("ls", source).hasSuffix("--v3 lists them\n/node\n"))
+            #expect(try toolOutput("ls", source, "--v2") == "/node\n")
         }
-        let without = try Program.etcliteutl("get", testDir("data"), "/k/short")
-        #expect(without.termination == .exit(1) && without.text.contains("add --v3"), "\(without.text)")
+        let without = try Program.etcliteutl("get", testDir("data"), "--v2", "/k/short")
+        #expect(without.termination == .exit(1) && without.text.contains("use --v3"), "\(without.text)")
         let with = try Program.etcliteutl("get", testDir("data"), "--v3", "/node")
-        #expect(with.termination == .exit(1) && with.text.contains("omit --v3"), "\(with.text)")
+        #expect(with.termination == .exit(1) && with.text.contains("use --v2"), "\(with.text)")
     }
 }

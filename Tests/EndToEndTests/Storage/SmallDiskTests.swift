@@ -51,7 +51,7 @@ struct SmallDiskTests {
         let server = try Server(testDir("data"))
         for number in 0..<20 { #expect(try server.client().putWithoutEcho("/\(number)", value).isSuccess) }
         let endpoint = "http://127.0.0.1:\(server.port)"
-        let unsaved = try Program.etcliteutl("backup", "--endpoint", endpoint, disk.path + "/backup.db")
+        let unsaved = try Program.etcliteutl("backup", "--endpoints", endpoint, disk.path + "/backup.db")
         #expect(unsaved.termination == .exit(2) && unsaved.text.contains("choose another disk"), "\(unsaved.text)")
         try Files.write(try server.client().request("GET", "/etclite/backup").body, to: testDir("backup.db"))
         let run = try Program.etcliteutl("verify", testDir("backup.db"), "--scratch-dir", disk.path)

@@ -35,7 +35,7 @@ struct GoldenFileTests {
         try Program.skipUnlessInstalled("curl")
         #expect(try files.run(#"curl -f -H "Authorization: $(cat jwt)" -d {} $ETCDCTL_ENDPOINTS/v3/auth/user/list"#).succeeded)
         _ = try server.stop()
-        #expect(try files.run("etcliteutl check \(name)").succeeded)
+        #expect(try files.run("etcliteutl verify \(name)").succeeded)
         #expect(!Files.exists(files.directory(name + "/member/needs-healing")))
     }
 

@@ -52,7 +52,9 @@ struct GoldenInterfaceTests {
         var commands = ["etclite", "etclitectl", "etclitectl kube"]
         for program in ["etclitectl", "etcliteutl"] {
             let list = try files.run(program + " --help").text.components(separatedBy: "COMMANDS:").last ?? ""
-            commands += list.matches(of: /\n(?:\t|  )([a-z][a-z-]*(?: [a-z-]+)?)(?:\t|  )/).map { "\(program) \($0.1)" }
+            commands += list.matches(of: /\n(?:\t|  )([a-z][a-z-]*(?: [a-z-]+)?)(?:, [a-z]+)?(?:\t|  )/).map {
+                "\(program) \($0.1)"
+            }
         }
         let samples = try GoldenFiles.commands(in: "interface-commands.txt").filter { $0.contains("--json") }
         var table = Golden.Table()

@@ -34,7 +34,7 @@ struct ReleaseCandidateTests {
         #expect(try files.run("ETCDCTL_API=2 etclitectl --no-sync --timeout 60s -u root:secret get /dir/a").text == "two\n")
         #expect(try files.run("etclitectl --user root:secret snapshot save again.db").succeeded)
         _ = try server.stop()
-        #expect(try files.run("etcliteutl check new && etcliteutl verify again.db").succeeded)
+        #expect(try files.run("etcliteutl verify new && etcliteutl verify again.db").succeeded)
     }
 
     @Test(arguments: [

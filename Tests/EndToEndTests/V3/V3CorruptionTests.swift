@@ -77,7 +77,7 @@ struct V3CorruptionTests {
         let name = "/member/" + String(file.prefix { $0 != "-" })
         #expect(
             server.messages.contains { $0.contains(name) && $0.contains("is corrupt") }, "\(context): \(server.log.suffix(400))")
-        #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl check")
+        #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl verify")
         return true
     }
 

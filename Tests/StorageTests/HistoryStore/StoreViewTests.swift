@@ -171,8 +171,8 @@ struct StoreViewTests {
                         .flatMap { [$0] + (recursive ? expected(in: $0) : []) }
                 }
                 var found: [TreePath] = []
-                try KeyListing(view, at: .index(index)).visit(.root, recursive: recursive, hidden: hidden) { path, _ in
-                    found.append(path)
+                try view.visitTree([], at: index, recursive: recursive, hidden: hidden) { path, _ in
+                    found.append(TreePath(clean: path))
                 }
                 #expect(found == expected(in: .root))
             }

@@ -1,16 +1,17 @@
 import ArgumentParser
+import Presentation
 import Recovery
+
+import enum GoCompat.JSONValue
 
 struct ExportCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "export", abstract: "Export the v3 keys as an etcd snapshot that etcd's tools can read and restore.",
         discussion: """
-            The source is a backup or a data directory, on which a server may be running. Revisions, history, leases, users, \
+            The source is a backup or a data directory, on which a server may be running. Revisions, leases, users, \
             roles and the authentication switch are preserved. Nothing of the v2 API is exported, because etcd snapshots cannot \
             hold it.
             """)
-
-    @OptionGroup var common: CommonOptions
 
     @Argument(help: ArgumentHelp("The backup file or data directory to export.", valueName: "source"))
     var source: String
@@ -18,26 +19,23 @@ struct ExportCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The snapshot file to create.", valueName: "file"))
     var file: String
 
+    @OptionGroup var common: CommonOptions
+
     func run() throws {
         let report = try EtcdExport.run(source, to: file, progress: common.progressReporter())
-        for notice in report.notices { Output.standardError("note: \(notice)") }
-        if let tail = report.omittedTail { Output.standardError("note: \(tail.omissionNotice)") }
+        for notice in report.notices { Output.note(notice) }
+        if let tail = report.omittedTail { Output.note(tail.omissionNotice) }
         let summary = report.summary
         if common.json {
             return Output.print(
-                json: ExportJSON(
-                    file: file, revision: report.revision, keys: report.backup.keys, hash: Int(summary.hash), bytes: summary.bytes
-                ))
+                json: [
+                    "file": file, "revision": report.revision, "keys": report.backup.keys, "hash": summary.hash,
+                    "bytes": summary.bytes,
+                ])
         }
         Output.print(table: [
             ("snapshot", file), ("revision", "\(report.revision)"), ("v3 keys", "\(report.backup.keys)"),
             ("hash", String(summary.hash, radix: 16)), ("size", "\(summary.bytes) bytes"),
         ])
     }
-}
-
-private struct ExportJSON: Encodable {
-    let file: String
-    let revision: Int64
-    let keys, hash, bytes: Int
 }

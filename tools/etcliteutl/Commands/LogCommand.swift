@@ -1,6 +1,6 @@
 import ArgumentParser
-import FoundationEssentials
 import GoCompat
+import History
 import OperatorText
 import Presentation
 import Recovery
@@ -12,76 +12,70 @@ struct LogCommand: ParsableCommand {
         discussion: """
             Prints one entry per line: index, term, time, client, operation, key and value. After "=>" follows the outcome, if \
             it is not simply the request: a failure, or the keys that a transaction, a wider deletion or an expiry changed. \
-            The listing reaches as far back as the history. With --json, prints one object per line.
+            The listing reaches as far back as the history. With -w json, prints one object per line.
             """)
 
-    @Argument(help: ArgumentHelp("The data directory or archive.", valueName: "dir"))
-    var directory: String
+    @Argument(help: "A data directory or an archive.")
+    var source: String
 
-    @Option(help: "The timeline to list, if the archive has several.")
+    @Option(help: ArgumentHelp("The timeline to list, if the archive has several.", valueName: "id"))
     var timeline: String?
 
-    @OptionGroup var common: CommonOptions
-
-    @Option(help: "The first log index to show.")
+    @Option(help: ArgumentHelp("The first log index to show.", valueName: "index"))
     var from: UInt64?
 
-    @Option(help: "The last log index to show.")
+    @Option(help: ArgumentHelp("The last log index to show.", valueName: "index"))
     var to: UInt64?
 
-    @Option(help: "Show only entries that changed v2 or v3 keys with this prefix, or tried to.")
+    @Option(
+        help: ArgumentHelp("Show only entries that changed v2 or v3 keys with this prefix, or tried to.", valueName: "prefix"))
     var key: String?
 
     @Option(
-        help:
-            "Show only entries at or after this time (2026-11-21T11:22:33Z, 2026-11-21) or within this duration before now (90s, 2h30m, 3d, '1h ago')."
-    )
-    var since: String?
+        help: ArgumentHelp("Show only entries from this time (2026-11-21T11:22:33Z) or age ('10m ago') on.", valueName: "time"),
+        transform: Moment.option)
+    var since: Moment?
 
-    @Option(help: "Show only requests made by this user.")
-    var user: String?
+    @Option(help: ArgumentHelp("Show only the requests of this user.", valueName: "name"))
+    var by: String?
+
+    @OptionGroup var common: CommonOptions
 
     func run() throws {
         var listing = LogListing(
-            from: from, to: to, pathPrefix: key.map(KeyFormat.parse), user: user.map { Array($0.utf8) })
+            from: from, to: to, pathPrefix: key.map(KeyFormat.parse), user: by.map { Array($0.utf8) })
         listing.timeline = timeline
         if let since {
-            let now = Int64(Date().timeIntervalSince1970) * 1_000_000_000
-            guard let time = TimestampFormat.parse(since, now: now) else {
-                throw ValidationError("--since \(since): expected a time (2026-11-21T11:22:33Z) or an age ('15m ago')")
-            }
+            guard case .time(let time) = since else { throw ValidationError("--since needs a time; for a log index, use --from") }
             listing.since = time
         }
-        let onNotice = { (text: String) in Output.standardError("note: " + SafeText.escaped(text.utf8)) }
-        try listing.visit(directory, progress: common.progressReporter(), onNotice: onNotice) { line in
-            guard common.json else {
-                Output.print(format(line))
-                return true
-            }
-            let changes = line.outcome == nil ? nil : JSONValue.array(line.changes.first.map(\.json))
-            Output.print(json: EntryJSON(line), adding: [("changes", changes)])
+        let onNotice = { (text: String) in Output.note(SafeText.escaped(text.utf8)) }
+        try listing.visit(source, progress: common.progressReporter(), onNotice: onNotice) { line in
+            Output.print(common.json ? line.json.line : format(line))
             return true
         }
     }
 
     private func format(_ line: LogListing.Line) -> String {
         let payload = line.entry.payload
-        let time = payload.time == 0 ? "-" : TimestampFormat.format(payload.time)
-        let client = payload.client.isEmpty ? "-" : Output.escaped(payload.client)
+        let time = payload.time == 0 ? "-" : TimeText.exact(payload.time)
+        let client = payload.client.isEmpty ? "-" : SafeText.escaped(payload.client)
         var columns = ["\(line.entry.index)", "\(line.entry.term)", time, client]
         columns.append(line.operation.isEmpty ? line.kind : line.operation)
-        if !payload.path.isEmpty || line.command != nil { columns.append(Output.escaped(TreePath(clean: payload.path))) }
+        if !payload.path.isEmpty || line.command != nil {
+            columns.append(payload.path.isEmpty ? "/" : SafeText.escaped(payload.path))
+        }
         if line.command?.isDirectory == true { columns.append("(directory)") }
         // A transaction's entry shows one of its values, which it need not have written.
         if !payload.value.isEmpty, line.operation != "txn" || line.outcome == nil {
-            columns.append(line.hasKeyValue ? format(value: line.value) : Output.escaped(line.value))
+            columns.append(line.hasKeyValue ? format(value: line.value) : SafeText.escaped(line.value))
         }
         return (columns + [outcome(of: line)].compactMap { $0 }).joined(separator: " ")
     }
 
     private func format(value: [UInt8]) -> String {
         let display = ValueDisplay(value)
-        return display.format == .text && display.inline != nil ? Output.escaped(value) : display.summary
+        return display.format == .text && display.inline != nil ? SafeText.escaped(value) : display.summary
     }
 
     private static let maxChangesShown = 20
@@ -110,49 +104,34 @@ struct LogCommand: ParsableCommand {
     }
 }
 
-private struct EntryJSON: Encodable {
-    let index, term: UInt64
-    let kind, operation, path, client: String
-    let pathBase64, value, valueBase64: String?
-    let hidden: Bool?
-    let time: String?
-    let request: UInt64
-    let knownCommitted: Bool
-    let outcome: String
-    let failed: Bool?
-    let changeCount: Int?
-    let dir, recursive, refresh: Bool?
-    let expiration, prevValue: String?
-    let prevIndex: UInt64?
+extension LogListing.Line {
+    private var outcomeName: String {
+        switch outcome {
+        case .applied: "applied"
+        case .comparisonFailed: "comparisonFailed"
+        case .rejected: "rejected"
+        case .denied: "denied"
+        case nil: isKnownCommitted ? "unknown" : "notApplied"
+        }
+    }
 
-    init(_ line: LogListing.Line) {
-        let payload = line.entry.payload
-        index = line.entry.index.value
-        term = line.entry.term.value
-        kind = line.kind
-        operation = line.operation
-        let (path, value) = (BytesJSON(payload.path), BytesJSON(line.value))
-        (self.path, pathBase64) = (path.text, path.base64)
-        (self.value, valueBase64, hidden) = ValueDisplay.isSecret(line.value) ? (nil, nil, true) : (value.text, value.base64, nil)
-        client = String(decoding: payload.client, as: UTF8.self)
-        time = payload.time == 0 ? nil : TimestampFormat.format(payload.time)
-        request = payload.request
-        knownCommitted = line.isKnownCommitted
-        outcome =
-            switch line.outcome {
-            case .applied: "applied"
-            case .comparisonFailed: "comparisonFailed"
-            case .rejected: "rejected"
-            case .denied: "denied"
-            case nil: line.isKnownCommitted ? "unknown" : "notApplied"
-            }
-        (failed, changeCount) = (line.outcome.map { $0 != .applied }, line.outcome.map { _ in line.changes.count })
-        let command = line.command
-        dir = command?.isDirectory
-        recursive = command?.isRecursive
-        refresh = command?.isRefresh
-        expiration = command?.expiration.map { TimestampFormat.format($0 &- (command?.ttlClockOffset ?? 0)) }
-        prevValue = command?.previousValue.map { String(decoding: $0, as: UTF8.self) }
-        prevIndex = command.flatMap { $0.previousIndex == 0 ? nil : $0.previousIndex }
+    fileprivate var json: JSONValue {
+        let payload = entry.payload
+        var json: JSONValue = [
+            "index": entry.index.value, "term": entry.term.value, "time": TimeText.json(payload.time),
+            "client": JSONValue.string(payload.client), "request": payload.request, "kind": kind, "operation": operation,
+            "knownCommitted": isKnownCommitted, "outcome": outcomeName, "key": JSONBytes(payload.path),
+        ]
+        json = json.adding(.contents(value))
+        if let command {
+            let expiration = command.expiration.flatMap { TimeText.json($0 &- command.ttlClockOffset) }
+            json = json.adding([
+                "dir": command.isDirectory, "recursive": command.isRecursive, "refresh": command.isRefresh,
+                "expiration": expiration, "prevValue": command.previousValue.map(JSONBytes.init),
+                "prevIndex": command.previousIndex == 0 ? nil : command.previousIndex,
+            ])
+        }
+        guard let outcome else { return json }
+        return json.adding(["failed": outcome != .applied, "changeCount": changes.count, "changes": changes.first.map(\.json)])
     }
 }

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import GoCompat
 import HistoryStore
+import Presentation
 import Recovery
 import StorageFiles
 
@@ -18,9 +19,7 @@ struct PruneCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The archive, or one of its timeline directories.", valueName: "archive"))
     var archive: String?
 
-    @Option(
-        name: [.long, .customLong("archive-retention")],
-        help: ArgumentHelp("How far back restores must reach, such as 36h or 30d.", valueName: "duration"))
+    @Option(help: ArgumentHelp("How far back restores must reach, such as 36h or 30d.", valueName: "duration"))
     var retention: String
 
     @Option(help: ArgumentHelp("Prune only this timeline.", valueName: "id"))
@@ -49,15 +48,20 @@ struct PruneCommand: ParsableCommand {
         let prefix = scratchDir.map { $0 + "/etclite" }
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         let archive = try Archive.require(archive ?? RemoteOptions.path, source: source)
-        var result = PruneJSON(dryRun: dryRun)
+        var files: [String] = []
+        var problems: [String] = []
         for path in try timeline.map({ [try archive.open(timeline: $0).path] }) ?? archive.directories {
-            do { result.files += try prune(ArchivedTimeline(path, source: source)) } catch {
-                result.problems.append(error.description)
+            do { files += try prune(ArchivedTimeline(path, source: source)) } catch {
+                problems.append(error.description)
                 Output.standardError("problem: \(error)")
             }
         }
-        if common.json { Output.print(json: result) } else { for file in result.files { Output.print(file) } }
-        guard result.problems.isEmpty else { throw ExitCode(1) }
+        if common.json {
+            Output.print(json: ["dryRun": dryRun, "files": files, "problems": problems])
+        } else {
+            for file in files { Output.print(file) }
+        }
+        guard problems.isEmpty else { throw ExitCode(1) }
     }
 
     private func prune(_ timeline: ArchivedTimeline) throws(StorageError) -> [String] {
@@ -70,10 +74,4 @@ struct PruneCommand: ParsableCommand {
         Output.standardError("\(timeline.path): \(summary ?? "nothing to remove")")
         return pruning.files.map { remote.isGiven ? $0.name : pruning.directory + "/" + $0.name }
     }
-}
-
-private struct PruneJSON: Encodable {
-    let dryRun: Bool
-    var files: [String] = []
-    var problems: [String] = []
 }

@@ -1,6 +1,10 @@
 import ArgumentParser
+import OperatorText
+import Presentation
 import Recovery
 import StateTransfer
+
+import enum GoCompat.JSONValue
 
 struct ReplayCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -14,8 +18,8 @@ struct ReplayCommand: ParsableCommand {
             history, so the server must be stopped. With --to, it becomes the only member of a new cluster, with new IDs.
             """)
 
-    @OptionGroup var target: DirectoryArgument
-    @OptionGroup var common: CommonOptions
+    @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
+    var directory: String
 
     @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
@@ -25,20 +29,27 @@ struct ReplayCommand: ParsableCommand {
     @Option(help: ArgumentHelp("With --to, add this to the v3 revision and the v2 index, as restore does.", valueName: "amount"))
     var bumpRevision: UInt64 = 0
 
+    @OptionGroup var common: CommonOptions
+
     func validate() throws {
-        guard try until.moment() != nil || bumpRevision == 0 else { throw ValidationError("--bump-revision requires --to") }
+        guard until.to != nil || bumpRevision == 0 else { throw ValidationError("--bump-revision requires --to") }
     }
 
     func run() throws {
-        var replay = Replay(to: try until.moment())
+        var replay = Replay(to: until.to)
         (replay.space, replay.indexBump) = (until.space, bumpRevision)
-        let report = try Remedy.suggesting(for: target.directory) {
-            try replay.run(target.directory, into: into, progress: common.progressReporter())
+        let report = try Remedy.suggesting(for: directory) {
+            try replay.run(directory, into: into, progress: common.progressReporter())
         }
-        for notice in report.notices { Output.standardError("note: \(notice)") }
-        for error in report.skipped { Output.standardError("note: not used: \(error)") }
+        for notice in report.notices { Output.note(notice) }
+        for error in report.skipped { Output.note("not used: \(error)") }
         if common.json {
-            return Output.print(json: MergedJSON(first: ReplayJSON(report), second: ReplayResultJSON(report.replay)))
+            let json: JSONValue = [
+                "directory": report.directory, "memberID": "\(report.identity.member)", "clusterID": "\(report.identity.cluster)",
+                "revision": report.state.revisions.current, "v2Index": report.state.keysIndex,
+                "sameAsSource": report.isSameAsSource, "uncommittedEntries": report.uncommittedTail?.count ?? 0,
+            ]
+            return Output.print(json: json.adding(report.replay.json))
         }
         let (ids, bump) = (replay.to == nil ? "" : " (new)", bumpRevision == 0 ? "" : ", plus \(bumpRevision)")
         let state = report.state
@@ -46,7 +57,7 @@ struct ReplayCommand: ParsableCommand {
             ("replayed", report.directory), ("member", "\(report.identity.member)\(ids)"),
             ("cluster", "\(report.identity.cluster)\(ids)"), ("from", report.replay.startText),
             ("entries applied", "\(report.replayed)"), ("applied", "\(state.applied.index)"),
-            ("last entry", state.time == 0 ? "unknown" : TimestampFormat.format(state.time)),
+            ("last entry", TimeText.exact(state.time)),
             ("revision", "\(state.revisions.current)\(bump)"), ("v2 index", "\(state.keysIndex)\(bump)"),
             ("state hash", state.hash.hex), ("verification", report.replay.verificationText),
         ])
@@ -62,17 +73,29 @@ struct CompactCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "compact",
         abstract: "Copy a data directory with the same identity and state, but without the applied log entries.",
-        discussion: "The server must be stopped. Entries that are not known to be committed stay in the log and are not applied.")
+        discussion: """
+            The server must be stopped. Entries that are not known to be committed stay in the log and are not applied.
+            To discard old v3 revisions, use etclitectl compaction instead.
+            """)
 
-    @OptionGroup var target: DirectoryArgument
-    @OptionGroup var common: CommonOptions
+    @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
+    var directory: String
 
     @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
+    @OptionGroup var common: CommonOptions
+
     func run() throws {
-        let report = try Compaction.run(target.directory, into: into, progress: common.progressReporter())
-        if common.json { return Output.print(json: CompactJSON(report)) }
+        let report = try Compaction.run(directory, into: into, progress: common.progressReporter())
+        if common.json {
+            return Output.print(json: [
+                "directory": report.directory, "appliedIndex": report.state.applied.index.value,
+                "v2Index": report.state.keysIndex, "stateHash": report.state.hash.hex, "entriesCut": report.compactedEntries,
+                "uncommittedEntries": report.uncommittedTail?.count ?? 0, "bytesBefore": report.bytesBefore,
+                "bytesAfter": report.bytesAfter,
+            ])
+        }
         Output.print(table: [
             ("compacted", report.directory), ("applied", "\(report.state.applied.index)"),
             ("v2 index", "\(report.state.keysIndex)"), ("state hash", "\(report.state.hash.hex) (unchanged)"),
@@ -80,39 +103,5 @@ struct CompactCommand: ParsableCommand {
             ("bytes", "\(report.bytesBefore) before, \(report.bytesAfter) after"),
         ])
         printRetainedTail(report.uncommittedTail)
-    }
-}
-
-private struct ReplayJSON: Encodable {
-    let directory, memberID, clusterID: String
-    let keysIndex, uncommittedEntries: UInt64
-    let revision: Int64
-    let sameAsSource: Bool?
-
-    init(_ report: Replay.Report) {
-        directory = report.directory
-        keysIndex = report.state.keysIndex
-        revision = report.state.revisions.current
-        sameAsSource = report.isSameAsSource
-        memberID = report.identity.member.description
-        clusterID = report.identity.cluster.description
-        uncommittedEntries = report.uncommittedTail?.count ?? 0
-    }
-}
-
-private struct CompactJSON: Encodable {
-    let directory, stateHash: String
-    let appliedIndex, keysIndex, entriesCut, uncommittedEntries: UInt64
-    let bytesBefore, bytesAfter: Int
-
-    init(_ report: Compaction.Report) {
-        directory = report.directory
-        stateHash = report.state.hash.hex
-        appliedIndex = report.state.applied.index.value
-        keysIndex = report.state.keysIndex
-        entriesCut = report.compactedEntries
-        uncommittedEntries = report.uncommittedTail?.count ?? 0
-        bytesBefore = report.bytesBefore
-        bytesAfter = report.bytesAfter
     }
 }

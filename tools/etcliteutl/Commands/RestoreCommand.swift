@@ -1,7 +1,11 @@
 import ArgumentParser
 import Discovery
 import HistoryStore
+import Presentation
 import Recovery
+import StorageFiles
+
+import enum GoCompat.JSONValue
 
 struct RestoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -9,8 +13,8 @@ struct RestoreCommand: ParsableCommand {
         abstract: "Create a data directory for a new cluster from a backup, an archive or etcd's data.",
         usage: """
             etcliteutl restore <source> --data-dir <dir> [<options>]
-                   etcliteutl restore --archive <dir> [--to <when>] --data-dir <dir> [<options>]
-                   etcliteutl restore --restore-command <command> --list-command <command> --data-dir <dir> [<options>]
+            etcliteutl restore --archive <dir> [--to <when>] --data-dir <dir> [<options>]
+            etcliteutl restore --restore-command <command> --list-command <command> --data-dir <dir> [<options>]
             """,
         discussion: """
             The source is an etclite backup, an etcd snapshot, or the data directory of a stopped etcd. From an etcd data \
@@ -71,7 +75,7 @@ struct RestoreCommand: ParsableCommand {
     var singleMember = false
 
     @Option(
-        name: [.customLong("bump-revision"), .customLong("bump-index")],
+        name: .customLong("bump-revision"),
         help: ArgumentHelp(
             """
             Add this to the v3 revision and the v2 index, for when clients have seen higher values than the source has. Defaults \
@@ -88,7 +92,7 @@ struct RestoreCommand: ParsableCommand {
         guard [file, archive, remote.restoreCommand].count(where: { $0 != nil }) == 1 else {
             throw ValidationError("expected either a source or --archive or --restore-command")
         }
-        guard try file == nil || until.moment() == nil && timeline == nil && !dryRun else {
+        guard file == nil || until.to == nil && timeline == nil && !dryRun else {
             throw ValidationError("--to, --timeline and --dry-run require --archive")
         }
         guard dataDir != nil || dryRun else { throw ValidationError("Missing expected argument '--data-dir <dir>'") }
@@ -123,8 +127,15 @@ struct RestoreCommand: ParsableCommand {
         let report = try StandardStreams.withInput(file, in: builder.scratch) { file in
             try withExtendedLifetime(common.progressPrinter("verifying and restoring")) { try member().run(file, with: builder) }
         }
-        for notice in report.notices { Output.standardError("note: \(notice)") }
-        if common.json { return Output.print(json: RestoreJSON(report)) }
+        for notice in report.notices { Output.note(notice) }
+        if common.json {
+            let backup = report.backup
+            let contents: JSONValue = [
+                "appliedIndex": backup.applied.index.value, "appliedTerm": backup.applied.term.value, "v2Index": report.keysIndex,
+                "nodes": backup.nodes, "keys": backup.keys, "stateHash": backup.stateHash,
+            ]
+            return Output.print(json: report.identity.json(directory: report.directory).adding(contents))
+        }
         Output.print(table: [
             ("restored", report.directory), ("member", report.identity.member.description),
             ("cluster", report.identity.cluster.description), ("origin", report.identity.origin),
@@ -141,26 +152,26 @@ struct RestoreCommand: ParsableCommand {
         let prefix = builder.map { $0.scratch + "/files" }
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         let plan = try ArchiveRestore(
-            archive, source: source, timeline: timeline, to: until.moment(), in: until.space, bump: bump)
+            archive, source: source, timeline: timeline, to: until.to, in: until.space, bump: bump)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
         if !common.json { Output.print(table: preview.table) }
         try plan.openFiles(progress: common.progressReporter())
-        for notice in plan.notices { Output.standardError("note: \(notice)") }
+        for notice in plan.notices { Output.note(notice) }
         if !member.otherMembers.isEmpty {
-            Output.standardError(
-                "note: a relative time, or the end of an archive that grows, is another state in each run, and such members reject "
+            Output.note(
+                "a relative time, or the end of an archive that grows, is another state in each run, and such members reject "
                     + "each other. Restore the other members with: \(preview.flagsForOtherMembers)")
         }
         guard let builder else {
             return common.json ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")
         }
         let report = try plan.run(as: member, with: builder, progress: common.progressReporter())
-        for error in report.replay.skipped { Output.standardError("note: not used: \(error)") }
-        for notice in report.notices { Output.standardError("note: \(notice)") }
+        for error in report.replay.skipped { Output.note("not used: \(error)") }
+        for notice in report.notices { Output.note(notice) }
         let identity = report.identity
         if common.json {
-            let result = MergedJSON(first: ReplayResultJSON(report.replay), second: NewMemberJSON(report))
-            return Output.print(json: MergedJSON(first: preview.json(isDryRun: false), second: result))
+            let result = identity.json(directory: report.directory).adding(report.replay.json)
+            return Output.print(json: result.adding(preview.json(isDryRun: false)))
         }
         Output.print("")
         Output.print(table: [
@@ -171,30 +182,8 @@ struct RestoreCommand: ParsableCommand {
     }
 }
 
-private struct NewMemberJSON: Encodable {
-    let directory, memberID, clusterID, origin: String
-
-    init(_ report: ArchiveRestore.Report) {
-        (directory, origin) = (report.directory, report.identity.origin)
-        (memberID, clusterID) = (report.identity.member.description, report.identity.cluster.description)
-    }
-}
-
-private struct RestoreJSON: Encodable {
-    let directory, memberID, clusterID, origin, stateHash: String
-    let appliedIndex, appliedTerm, keysIndex: UInt64
-    let nodes, keys: Int
-
-    init(_ report: Restore.Report) {
-        directory = report.directory
-        memberID = report.identity.member.description
-        clusterID = report.identity.cluster.description
-        origin = report.identity.origin
-        stateHash = report.backup.stateHash
-        appliedIndex = report.backup.applied.index.value
-        appliedTerm = report.backup.applied.term.value
-        keysIndex = report.keysIndex
-        nodes = report.backup.nodes
-        keys = report.backup.keys
+extension Identity {
+    func json(directory: String) -> JSONValue {
+        ["directory": directory, "memberID": "\(member)", "clusterID": "\(cluster)", "origin": origin]
     }
 }

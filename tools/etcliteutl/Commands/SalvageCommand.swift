@@ -31,8 +31,9 @@ struct SalvageCommand: ParsableCommand {
     var initialAdvertisePeerUrls: String?
 
     @Option(
-        name: [.customLong("bump-revision"), .customLong("bump-index")],
-        help: "Add this amount to the v3 revision and the v2 index, so that clients read the keys again.")
+        name: .customLong("bump-revision"),
+        help: ArgumentHelp(
+            "Add this to the v3 revision and the v2 index, so that clients read the keys again.", valueName: "amount"))
     var bump = Salvage.defaultIndexBump
 
     @Flag(help: "If the root user is unreadable, turn authentication off instead of failing.")
@@ -47,8 +48,8 @@ struct SalvageCommand: ParsableCommand {
         (salvage.name, salvage.peerURLs) = (name, try PeerURLs.parse(initialAdvertisePeerUrls))
         (salvage.indexBump, salvage.mayDropAuth) = (bump, withoutAuth)
         let report = try salvage.run(source, into: into, progress: common.progressReporter())
-        for notice in report.notices { Output.standardError("note: " + SafeText.escaped(notice.utf8)) }
-        if common.json { Output.print(json(report).line) } else { printText(report) }
+        for notice in report.notices { Output.note(SafeText.escaped(notice.utf8)) }
+        if common.json { Output.print(json: json(report)) } else { printText(report) }
         if !report.salvaged.losses.isEmpty { throw ExitCode(1) }
     }
 
@@ -106,26 +107,19 @@ struct SalvageCommand: ParsableCommand {
 
     private func json(_ report: Salvage.Report) -> JSONValue {
         let (salvaged, restored, losses) = (report.salvaged, report.restored, report.salvaged.losses)
-        let keys = losses.keys.map { key in
-            JSONValue(
-                fields: [("api", JSONValue(key.space.name)), ("reason", JSONValue(key.reason.rawValue))]
-                    + JSONValue.fields("key", bytes: key.key))
+        let keys: [JSONValue] = losses.keys.map {
+            ["api": $0.space.name, "reason": $0.reason.rawValue, "key": JSONBytes($0.key)]
         }
-        let ranges = losses.ranges.map { range in
-            let bounds = [("after", range.after), ("before", range.before)].flatMap { name, key in
-                key.map { JSONValue.fields(name, bytes: $0) } ?? []
-            }
-            return JSONValue(fields: [("api", JSONValue(range.space.name))] + bounds)
+        let ranges: [JSONValue] = losses.ranges.map {
+            ["api": $0.space.name, "after": $0.after.map(JSONBytes.init), "before": $0.before.map(JSONBytes.init)]
         }
-        return JSONValue(fields: [
-            ("directory", JSONValue(into)), ("source", JSONValue(report.file)),
-            ("memberID", JSONValue("\(restored.identity.member)")), ("clusterID", JSONValue("\(restored.identity.cluster)")),
-            ("storedIndex", salvaged.stored.map { JSONValue($0.value) }), ("appliedIndex", JSONValue(salvaged.reached.value)),
-            ("keysIndex", JSONValue(restored.keysIndex)), ("revision", JSONValue(revision(report))),
-            ("nodes", JSONValue(restored.backup.nodes)), ("keys", JSONValue(restored.backup.keys)),
-            ("corruptPages", .array(salvaged.corruptPages.map { JSONValue($0) })), ("lossless", .bool(losses.isEmpty)),
-            ("verified", .bool(salvaged.isVerified)), ("canReplay", .bool(report.canReplay)), ("lostKeys", .array(keys)),
-            ("lostRanges", .array(ranges)), ("problems", .array(losses.problems.map { JSONValue($0) })),
-        ])
+        return [
+            "directory": into, "source": report.file, "memberID": "\(restored.identity.member)",
+            "clusterID": "\(restored.identity.cluster)", "storedIndex": salvaged.stored.map { $0.value },
+            "appliedIndex": salvaged.reached.value, "v2Index": restored.keysIndex, "revision": revision(report),
+            "nodes": restored.backup.nodes, "keys": restored.backup.keys, "corruptPages": salvaged.corruptPages,
+            "lossless": losses.isEmpty, "verified": salvaged.isVerified, "canReplay": report.canReplay, "lostKeys": keys,
+            "lostRanges": ranges, "problems": losses.problems,
+        ]
     }
 }

@@ -28,14 +28,14 @@ struct StatusCommand: ParsableCommand {
         if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
         if FileOperations.exists(path), !FileOperations.isDirectory(path) {
             let verify = "etcliteutl verify \(SafeText.shellQuoted(path))"
-            throw RecoveryError.inaccessible("\(path) is not a directory; if it is a backup, run: \(verify)")
+            throw StorageError.failed("\(path) is not a directory; if it is a backup, run: \(verify)")
         }
         let status: DirectoryStatus
-        do throws(RecoveryError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {
-            guard case .rejected(let reason) = error, DataDirectory(path: path).isInitialised else { throw error }
-            throw Remedy.error(reason, in: path)
+        do throws(StorageError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {
+            guard !error.isIOFailure, !error.isNewerFormat, DataDirectory(path: path).isInitialised else { throw error }
+            throw Remedy.error(error.description, in: path)
         }
-        if common.json { return Output.print(json: StatusJSON(status), adding: [("history", status.history.json)]) }
+        if common.json { return Output.print(json: status.json) }
         Output.print(table: rows(status))
     }
 
@@ -47,10 +47,7 @@ struct StatusCommand: ParsableCommand {
 
     private func show(_ archive: Archive) {
         let timelines = HistorySummary.timelines(of: archive, progress: common.progressReporter())
-        guard !common.json else {
-            let fields: [JSONField] = [("archive", JSONValue(archive.path)), ("timelines", .array(timelines.map(\.json)))]
-            return Output.print(JSONValue(fields: fields).line)
-        }
+        if common.json { return Output.print(json: ["archive": archive.path, "timelines": timelines.map(\.json)]) }
         Output.print("archive: \(archive.path)")
         for summary in timelines {
             Output.print("")
@@ -74,14 +71,14 @@ struct StatusCommand: ParsableCommand {
             ("v2 index", "\(status.keysIndex)"),
             ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
             ("state hash", status.stateHash.hex),
-            ("last entry", status.lastTime.map(TimestampFormat.format) ?? "unknown"),
+            ("last entry", status.lastTime.map(TimeText.exact) ?? "unknown"),
             ("v2 keys", "\(status.nodes) nodes, including \(status.directories) directories"),
             ("v3 keys", "\(status.keys) keys, \(status.leases) leases"), ("events", "\(status.events)"),
             ("schema", "log.db \(status.logSchema), tree.db \(status.treeSchema)"),
         ]
         rows += status.history.rows(restorable: "replay window")
         for member in status.members where !member.isRemoved {
-            let name = member.name.isEmpty ? "not started" : Output.escaped(Array(member.name.utf8))
+            let name = member.name.isEmpty ? "not started" : SafeText.escaped(member.name.utf8)
             rows.append(("member \(member.id)", "\(name), \(member.peerURLs.joined(separator: ","))"))
         }
         for file in status.files { rows.append((file.name, "\(file.bytes) bytes")) }
@@ -97,79 +94,30 @@ struct StatusCommand: ParsableCommand {
     }
 }
 
-private struct StatusJSON: Encodable {
-    struct MemberJSON: Encodable {
-        let id: String
-        let name: String
-        let peerURLs: [String]
-        let clientURLs: [String]
-        let learner: Bool
-        let removed: Bool
-    }
-
-    struct FileJSON: Encodable {
-        let name: String
-        let bytes: Int
-    }
-
-    struct SchemaJSON: Encodable {
-        let log: Int
-        let tree: Int
-    }
-
-    struct ServerJSON: Encodable {
-        /// Absent if the operating system does not report file locks.
-        let running: Bool?
-        let pid: Int?
-    }
-
-    let directory, memberID, clusterID, origin, clusterVersion, stateHash, timeline: String
-    let server: ServerJSON
-    let members: [MemberJSON]
-    let term, commitIndex, lastIndex, storedIndex, appliedIndex, appliedTerm, keysIndex: UInt64
-    let firstIndex: UInt64?
-    let lastEntryTime: String?
-    let nodes, directories, entries, uncommittedEntries, events: UInt64
-    let revision, compactedRevision, keys: Int64
-    let leases: Int
-    let files: [FileJSON]
-    let schema: SchemaJSON
-
-    init(_ status: DirectoryStatus) {
-        directory = status.path
-        memberID = status.identity.member.description
-        clusterID = status.identity.cluster.description
-        origin = status.identity.origin
-        timeline = status.timeline.description
-        clusterVersion = status.clusterVersion
-        stateHash = status.stateHash.hex
-        switch status.holder {
-        case .unlocked: server = ServerJSON(running: false, pid: nil)
-        case .process(let pid): server = ServerJSON(running: true, pid: pid)
-        case .unknown: server = ServerJSON(running: nil, pid: nil)
+extension DirectoryStatus {
+    fileprivate var json: JSONValue {
+        let server: JSONValue =
+            switch holder {
+            case .unlocked: ["running": false]
+            case .process(let pid): ["running": true, "pid": pid]
+            case .unknown: [:]
+            }
+        let members: [JSONValue] = members.filter { $0.id.value != 0 }.map {
+            [
+                "id": "\($0.id)", "name": $0.name, "peerURLs": $0.peerURLs, "clientURLs": $0.clientURLs, "learner": $0.isLearner,
+                "removed": $0.isRemoved,
+            ]
         }
-        members = status.members.filter { $0.id.value != 0 }.map {
-            MemberJSON(
-                id: $0.id.description, name: $0.name, peerURLs: $0.peerURLs, clientURLs: $0.clientURLs,
-                learner: $0.isLearner, removed: $0.isRemoved)
-        }
-        term = status.term.value
-        commitIndex = status.commit.value
-        firstIndex = status.first?.value
-        lastIndex = status.last.value
-        storedIndex = status.stored.value
-        appliedIndex = status.applied.index.value
-        appliedTerm = status.applied.term.value
-        keysIndex = status.keysIndex
-        lastEntryTime = status.lastTime.map(TimestampFormat.format)
-        nodes = status.nodes
-        directories = status.directories
-        entries = status.entries
-        uncommittedEntries = status.uncommittedTail?.count ?? 0
-        events = status.events
-        (revision, compactedRevision) = (status.revisions.current, status.revisions.compacted)
-        (keys, leases) = (status.keys, status.leases)
-        files = status.files.map { FileJSON(name: $0.name, bytes: $0.bytes) }
-        schema = SchemaJSON(log: status.logSchema, tree: status.treeSchema)
+        let files: [JSONValue] = files.map { ["name": $0.name, "bytes": $0.bytes] }
+        let schema: JSONValue = ["log": logSchema, "tree": treeSchema]
+        return identity.json(directory: path).adding([
+            "timeline": "\(timeline)", "server": server, "clusterVersion": clusterVersion, "term": term.value, "entries": entries,
+            "firstIndex": first?.value, "lastIndex": last.value, "commitIndex": commit.value,
+            "uncommittedEntries": uncommittedTail?.count ?? 0, "storedIndex": stored.value, "appliedIndex": applied.index.value,
+            "appliedTerm": applied.term.value, "v2Index": keysIndex, "revision": revisions.current,
+            "compactedRevision": revisions.compacted, "stateHash": stateHash.hex,
+            "lastEntryTime": lastTime.flatMap(TimeText.json), "nodes": nodes, "directories": directories, "keys": keys,
+            "leases": leases, "events": events, "schema": schema, "history": history.json, "members": members, "files": files,
+        ])
     }
 }

@@ -5,6 +5,7 @@ import Kubernetes
 import NIOCore
 import NIOPosix
 import Recovery
+import StorageFiles
 
 struct UICommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -17,7 +18,7 @@ struct UICommand: ParsableCommand {
     @Argument(help: "A data directory, a backup file or an archive.")
     var source: String
 
-    @Option(help: "The timeline to read, if the archive has several.")
+    @Option(help: ArgumentHelp("The timeline to read, if the archive has several.", valueName: "id"))
     var timeline: String?
 
     @Option(help: "The port to listen on (default: any free one).")
@@ -42,7 +43,7 @@ struct UICommand: ParsableCommand {
             Output.print("http://127.0.0.1:\(bound ?? requested)/\(token)/")
         } catch let error as IOError {
             let reason = String(cString: strerror(error.errnoCode)).lowercased()
-            throw RecoveryError.inaccessible("cannot listen on 127.0.0.1:\(requested): \(reason); choose another --port")
+            throw StorageError.failed("cannot listen on 127.0.0.1:\(requested): \(reason); choose another --port")
         }
         Output.standardError("Open this address in a browser. Press Ctrl-C to stop.")
         withExtendedLifetime(listener) { while true { pause() } }

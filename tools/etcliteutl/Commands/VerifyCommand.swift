@@ -1,26 +1,36 @@
 import ArgumentParser
+import Glibc
+import OperatorText
+import Presentation
 import Recovery
+import Repair
 import StateStore
 import StorageFiles
 
+import enum GoCompat.JSONValue
+
 struct VerifyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "verify", abstract: "Prove that an archive or a backup can be restored.",
+        commandName: "verify", abstract: "Verify a data directory, a backup or an archive.",
         discussion: """
-            A backup is restored into a scratch directory. In an archive, every page of every file is read, and each timeline is \
-            replayed from its oldest base snapshot and compared with all recorded state hashes and changes. Unreadable and \
-            foreign files and gaps are problems, and make the exit code 1. For a data directory, use check.
-            """)
+            In a data directory, verifies the checksums, structure and contents of the Raft log, the state database and the \
+            history. A log that was never compacted is also replayed and compared. A server may be running.
+            A backup is restored into a scratch directory.
+            In an archive, every page of every file is read, and each timeline is replayed from its oldest base snapshot and \
+            compared with all recorded state hashes and changes. Unreadable and foreign files and gaps are problems.
+            Exits with status 1 if it finds a problem.
+            """, aliases: ["check"])
 
-    @Argument(
-        help: ArgumentHelp(
-            "The archive, one of its timeline directories, a backup, or - for standard input.", valueName: "source"))
+    @Argument(help: ArgumentHelp("A data directory, a backup file (- for standard input) or an archive.", valueName: "source"))
     var input: String?
 
     @Option(help: ArgumentHelp("Verify only this timeline of the archive.", valueName: "id"))
     var timeline: String?
 
-    @Option(help: ArgumentHelp("Where to restore; it needs space for the keys. Defaults to TMPDIR or /tmp.", valueName: "dir"))
+    @Option(
+        help: ArgumentHelp(
+            "Where to restore a backup or an archive; it needs space for the keys. Defaults to TMPDIR or /tmp.", valueName: "dir")
+    )
     var scratchDir: String?
 
     @OptionGroup var remote: RemoteOptions
@@ -33,84 +43,118 @@ struct VerifyCommand: ParsableCommand {
     }
 
     func run() throws {
+        let verdict = try isDataDirectory ? verifyDirectory() : verifyByRestoring()
+        if common.json { Output.print(json: verdict.json(source: source)) } else { verdict.print() }
+        guard verdict.problems.isEmpty else { throw ExitCode(1) }
+    }
+
+    /// A directory that this user may not read counts as one, because that error names the user who may.
+    private var isDataDirectory: Bool {
+        guard let input, input != StandardStreams.name, FileOperations.isDirectory(input) else { return false }
+        return FileOperations.kind(DataDirectory(path: input).member) != nil || access(input, R_OK | X_OK) != 0
+    }
+
+    private func verifyDirectory() throws -> Verdict {
+        guard timeline == nil else { throw StorageError.rejected("\(source) is not an archive; omit --timeline") }
+        let result = try Check.run(source, progress: common.progressReporter())
+        let facts: JSONValue = [
+            "entries": result.entries, "firstIndex": result.first?.value, "lastIndex": result.last?.value,
+            "commitIndex": result.commit?.value, "appliedIndex": result.applied?.value, "nodes": result.nodes,
+            "keys": result.keys, "events": result.events, "historyFiles": result.historyFiles, "stateHash": result.stateHash?.hex,
+            "provenByLog": result.isVerifiedByReplay,
+        ]
+        var verdict = Verdict(
+            details: ["directory": facts], notes: result.notes, problems: result.findings.map { ($0.description, $0) })
+        if let corruption = Check.Corruption(result.findings, in: source) {
+            let remedy = Remedy(corruption, of: source)
+            verdict.advice = remedy.text
+            verdict.commands = remedy.commands
+            return verdict
+        }
+        verdict.rows = [
+            ("directory", source), ("log", "\(result.entries) entries"), ("applied", "\(result.applied?.value ?? 0)"),
+            ("v2 keys", "\(result.nodes) nodes, \(result.events) events"), ("v3 keys", "\(result.keys)"),
+            ("history", count(result.historyFiles, "file")), ("state hash", result.stateHash?.hex ?? "unknown"),
+        ]
+        if result.isVerifiedByReplay { verdict.rows.append(("verification", "matches a replay of the log")) }
+        return verdict
+    }
+
+    private func verifyByRestoring() throws -> Verdict {
         let result = try StandardStreams.withInput(source, in: scratchDir) { path in
             try RestoreVerification(
                 path, remote: remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" }), timeline: timeline,
                 scratchParent: scratchDir, progress: common.progressReporter())
         }
-        if common.json { Output.print(json: VerifyJSON(result, source: source)) } else { print(result) }
-        guard result.problems.isEmpty else { throw ExitCode(1) }
-    }
-
-    private func print(_ result: RestoreVerification) {
-        if let backup = result.backup {
-            Output.print(table: [
-                ("backup", source), ("applied", "\(backup.applied.index), term \(backup.applied.term)"),
-                ("last entry", backup.time == 0 ? "unknown" : TimestampFormat.format(backup.time)),
-                ("revision", "\(backup.revision)"), ("v2 keys", "\(backup.nodes) nodes"), ("v3 keys", "\(backup.keys)"),
-                ("state hash", backup.stateHash),
-            ])
-        }
-        for found in result.timelines {
-            let replays = found.replays.flatMap { replay in
-                [
-                    ("replayed", "\(StateMark(replay.state).position.label), from \(replay.startText)"),
-                    ("verification", replay.verificationText), ("state hash", replay.state.hash.hex),
-                ]
-            }
-            let files = "\(count(found.segments, "segment")), \(count(found.bases, "base snapshot"))"
-            let rows = [
-                ("timeline", found.timeline?.description ?? found.path), ("readable files", files), found.end?.archiveEndRow,
-            ]
-            Output.print(table: rows.compactMap { $0 } + replays)
-        }
-        for notice in result.notices { Output.print("note: \(notice)") }
-        for problem in result.problems { Output.print("problem: \(problem)") }
-        guard !result.problems.isEmpty else { return Output.print("ok: no problem found") }
-        if result.hasNewerFormat {
-            return Output.print("a file has a newer format; verify again with the newer etcliteutl")
-        }
-        let flags = remote.isGiven ? "--restore-command ... --list-command ..." : "--archive \(source)"
-        let remedy =
+        let details: JSONValue =
             result.timelines.isEmpty
-            ? "use another copy of the backup, or make a new one with etcliteutl backup"
-            : "replace corrupt and missing files from another copy of the archive or a member's history directory. To see what can "
-                + "still be restored, run: etcliteutl restore \(flags) --dry-run"
-        Output.print("\(count(result.problems.count, "problem")) found; \(remedy)")
+            ? ["backup": result.backup?.json(file: source, bytes: FileOperations.size(source) ?? 0)]
+            : ["timelines": result.timelines.map(\.json)]
+        var verdict = Verdict(details: details, notes: result.notices, problems: result.problems.map { ($0, nil) })
+        verdict.rows = result.backup?.rows(file: source) ?? result.timelines.flatMap(\.rows)
+        guard !result.problems.isEmpty else { return verdict }
+        if result.hasNewerFormat {
+            verdict.advice = "a file has a newer format; verify again with the newer etcliteutl"
+        } else if result.timelines.isEmpty {
+            verdict.advice = "use another copy of the backup, or make a new one with etcliteutl backup"
+        } else {
+            verdict.advice =
+                "replace corrupt and missing files from another copy of the archive or a member's history directory. "
+                + "To see what can still be restored, run:"
+            let flags = remote.isGiven ? "--restore-command ... --list-command ..." : "--archive " + SafeText.shellQuoted(source)
+            verdict.commands = ["etcliteutl restore \(flags) --dry-run"]
+        }
+        return verdict
     }
 }
 
-private struct VerifyJSON: Encodable {
-    struct Timeline: Encodable {
-        let path: String
-        let timeline: String?
-        let segments, bases: Int
-        let archiveEnd: RestorePointJSON?
-        let archiveEndAgeSeconds: Int64?
-        let gaps: [Gap]
-        let replays: [ReplayResultJSON]
+/// The result of `verify` for any kind of source.
+private struct Verdict {
+    /// The facts that depend on the kind of source. `rows` has them as text.
+    let details: JSONValue
+    let notes: [String]
+    let problems: [(message: String, finding: Finding?)]
+    var rows: [(String, String)] = []
+    /// The next step after a problem, which leads to `commands`.
+    var advice = ""
+    var commands: [String] = []
+
+    func print() {
+        if !rows.isEmpty { Output.print(table: rows) }
+        for note in notes { Output.print("note: " + note) }
+        for problem in problems { Output.print("problem: " + SafeText.escaped(problem.message.utf8)) }
+        Output.print(problems.isEmpty ? "ok: no problem found" : "\(count(problems.count, "problem")) found; \(advice)")
+        for command in commands { Output.print("  " + command) }
     }
 
-    /// The entries after `after` and up to `upTo` are missing.
-    struct Gap: Encodable {
-        let after, upTo: RestorePointJSON
-    }
-
-    let source: String
-    let ok: Bool
-    let problems, notes: [String]
-    let backup: BackupJSON?
-    let timelines: [Timeline]
-
-    init(_ result: RestoreVerification, source: String) {
-        (self.source, ok, problems, notes) = (source, result.problems.isEmpty, result.problems, result.notices)
-        backup = result.backup.map { BackupJSON($0, file: source, bytes: FileOperations.size(source) ?? 0, omittedTail: nil) }
-        timelines = result.timelines.map { found in
-            Timeline(
-                path: found.path, timeline: found.timeline?.description, segments: found.segments, bases: found.bases,
-                archiveEnd: found.end.map(RestorePointJSON.init), archiveEndAgeSeconds: found.end?.ageSeconds,
-                gaps: found.gaps.map { Gap(after: RestorePointJSON($0.start), upTo: RestorePointJSON($0.end)) },
-                replays: found.replays.map(ReplayResultJSON.init))
+    func json(source: String) -> JSONValue {
+        let list: [JSONValue] = problems.map {
+            ["message": $0.message, "file": $0.finding?.file, "location": $0.finding?.location]
         }
+        let json: JSONValue = ["source": source, "ok": problems.isEmpty, "problems": list, "notes": notes, "commands": commands]
+        return json.adding(details)
+    }
+}
+
+extension RestoreVerification.TimelineResult {
+    fileprivate var rows: [(String, String)] {
+        var rows = [
+            ("timeline", timeline?.description ?? path),
+            ("readable files", "\(count(segments, "segment")), \(count(bases, "base snapshot"))"),
+        ]
+        if let end { rows.append(end.archiveEndRow) }
+        for replay in replays {
+            rows.append(("replayed", "\(StateMark(replay.state).position.label), from \(replay.startText)"))
+            rows += [("verification", replay.verificationText), ("state hash", replay.state.hash.hex)]
+        }
+        return rows
+    }
+
+    fileprivate var json: JSONValue {
+        let gaps: [JSONValue] = gaps.map { ["after": $0.start, "upTo": $0.end] }
+        return [
+            "path": path, "timeline": timeline?.description, "segments": segments, "bases": bases, "archiveEnd": end,
+            "archiveEndAgeSeconds": end?.ageSeconds, "gaps": gaps, "replays": replays.map(\.json),
+        ]
     }
 }

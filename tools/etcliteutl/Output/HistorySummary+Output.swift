@@ -28,15 +28,11 @@ extension HistorySummary {
     }
 
     var json: JSONValue {
-        let missing = gaps.map {
-            JSONValue(fields: [("first", JSONValue($0.start.index + 1)), ("last", JSONValue($0.end.index))])
-        }
-        return JSONValue(fields: [
-            ("directory", JSONValue(path)), ("timeline", timeline.map { JSONValue($0.description) }), ("windows", windows.json),
-            ("gaps", .array(missing)), ("restorable", restorable.json), ("bases", .array(bases.map(\.json))),
-            ("segments", JSONValue(segments)), ("bytes", JSONValue(bytes)),
-            ("shortages", .array(shortages.map { JSONValue($0.rawValue) })),
-            ("unreadable", .array(problems.map { JSONValue($0) })),
-        ])
+        let missing: [JSONValue] = gaps.map { ["first": $0.start.index + 1, "last": $0.end.index] }
+        return [
+            "directory": path, "timeline": timeline.map { $0.description }, "windows": windows, "gaps": missing,
+            "restorable": restorable, "bases": bases.map(\.json), "segments": segments, "bytes": bytes,
+            "shortages": shortages.map { $0.rawValue }, "unreadable": problems,
+        ]
     }
 }

@@ -1,10 +1,8 @@
-import FoundationEssentials
 import Glibc
 import GoCompat
 import OperatorText
 import Presentation
 import Recovery
-import V2Store
 
 /// Writes all of the tool's output. Text is made safe for a terminal, because any message may quote an untrusted file.
 enum Output {
@@ -50,62 +48,12 @@ enum Output {
         return 0
     }
 
-    /// Prints one JSON object on one line, with sorted keys.
-    ///
-    /// - Parameter fields: Appended to the object, which must not be empty.
-    static func print(json value: some Encodable, adding fields: [JSONField] = []) {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        guard let data = try? encoder.encode(value) else { return standardError("etcliteutl: cannot encode the output as JSON") }
-        let added = JSONValue(fields: fields).line.utf8.dropFirst()
-        let bytes: [UInt8] = added.count == 1 ? Array(data) : data.dropLast() + [UInt8(ascii: ",")] + added
-        print(String(decoding: bytes, as: UTF8.self))
-    }
+    static func note(_ text: String) { standardError("note: " + text) }
 
-    static func fail(_ error: RecoveryError) -> Never {
-        standardError("etcliteutl: \(error)")
-        switch error {
-        case .rejected, .newerFormat: exit(1)
-        case .inaccessible: exit(2)
-        }
-    }
+    static func print(json: JSONValue) { print(json.line) }
 
     /// Prints aligned `name: value` lines.
-    static func print(table rows: [(String, String)]) {
-        let width = rows.map(\.0.count).max() ?? 0
-        for (name, value) in rows {
-            print(name + ":" + String(repeating: " ", count: width - name.count + 1) + value)
-        }
-    }
-
-    /// Makes bytes safe for a terminal: escapes control and format characters, and replaces invalid UTF-8.
-    static func escaped(_ bytes: [UInt8]) -> String {
-        var text = ""
-        for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
-            switch scalar {
-            case "\n": text += "\\n"
-            case "\t": text += "\\t"
-            case "\\": text += "\\\\"
-            case _ where scalar.properties.generalCategory == .control || scalar.properties.generalCategory == .format:
-                text += "\\u{\(String(scalar.value, radix: 16))}"
-            default: text.unicodeScalars.append(scalar)
-            }
-        }
-        return text
-    }
-
-    static func escaped(_ path: TreePath) -> String { path.isRoot ? "/" : escaped(path.bytes) }
-}
-
-/// The JSON form of a byte string: text, plus base64 if the bytes are not valid UTF-8.
-struct BytesJSON {
-    let text: String
-    let base64: String?
-
-    init(_ bytes: [UInt8]) {
-        text = String(decoding: bytes, as: UTF8.self)
-        base64 = Array(text.utf8) == bytes ? nil : Data(bytes).base64EncodedString()
-    }
+    static func print(table rows: [(String, String)]) { print(ColumnLayout.text(rows.map { [$0 + ":", $1] }, separator: " ")) }
 }
 
 /// `write(2)`, under a name that `Output.write` does not shadow.

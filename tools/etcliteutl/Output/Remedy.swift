@@ -11,19 +11,19 @@ struct Remedy {
 
     /// Runs `body`, and adds the next step to an error about a corrupt database of the directory at `path`.
     static func suggesting<Value>(for path: String, _ body: () throws -> Value) throws -> Value {
-        do { return try body() } catch RecoveryError.rejected(let reason) {
+        do { return try body() } catch let failure as StorageError {
             let directory = DataDirectory(path: path)
-            guard [directory.stateDatabase, directory.log].contains(where: { reason.hasPrefix($0 + " is corrupt") }) else {
-                throw RecoveryError.rejected(reason)
+            let isCorrupt = [directory.stateDatabase, directory.log].contains {
+                failure.description.hasPrefix($0 + " is corrupt")
             }
-            throw error(reason, in: path)
+            throw isCorrupt ? error(failure.description, in: path) : failure
         }
     }
 
     /// Adds the next step, unless `reason` names one.
-    static func error(_ reason: String, in path: String) -> RecoveryError {
+    static func error(_ reason: String, in path: String) -> StorageError {
         if reason.contains(" run: ") { return .rejected(reason) }
-        return .rejected("\(reason); for the remedy, run: etcliteutl check \(SafeText.shellQuoted(path))")
+        return .rejected("\(reason); for the remedy, run: etcliteutl verify \(SafeText.shellQuoted(path))")
     }
 
     init(_ corruption: Check.Corruption, of path: String) {

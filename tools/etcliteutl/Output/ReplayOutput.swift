@@ -1,4 +1,3 @@
-import ArgumentParser
 import FoundationEssentials
 import GoCompat
 import History
@@ -6,25 +5,21 @@ import HistoryStore
 import Presentation
 import Recovery
 
-/// The state that `replay` or `restore` builds.
-struct TargetOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("The moment whose state to build: \(Moment.syntax).", valueName: "when"))
-    var to: String?
-
-    @ArgumentParser.Flag(help: "Read @N in --to as a v2 index instead of a v3 revision.")
-    var v2 = false
-
-    var space: KeySpace { v2 ? .v2 : .v3 }
-
-    func moment() throws -> Moment? {
-        guard let to else { return nil }
-        do { return try Moment(parsing: to, now: Int64(Date().timeIntervalSince1970 * 1e6) * 1000) } catch {
-            throw ValidationError("--to: \(error)")
-        }
-    }
-}
-
 extension HistoryReplay.Report {
+    var json: JSONValue {
+        let origin: JSONValue =
+            switch start {
+            case .empty: ["start": "empty"]
+            case .base(let base): ["start": "base", "base": base.path]
+            case .storedState: ["start": "storedTree"]
+            }
+        return origin.adding([
+            "startIndex": start.index, "replayed": replayed, "appliedIndex": state.applied.index.value,
+            "stateHash": state.hash.hex, "comparedEntries": comparisons.entries, "comparedHashes": comparisons.hashes,
+            "lastComparedHashIndex": comparisons.lastHashIndex,
+        ])
+    }
+
     var startText: String {
         switch start {
         case .empty: "the first entry"
@@ -65,48 +60,4 @@ extension HistoryPosition {
 /// For example `1 segment` or `2 segments`.
 func count(_ number: some BinaryInteger, _ noun: String, _ plural: String = "s") -> String {
     "\(number) \(noun)\(number == 1 ? "" : plural)"
-}
-
-/// The JSON form of a `HistoryReplay.Report`.
-struct ReplayResultJSON: Encodable {
-    let start, stateHash: String
-    let base: String?
-    let startIndex, replayed, appliedIndex, comparedEntries: UInt64
-    let comparedHashes: Int
-    let lastComparedHashIndex: UInt64?
-
-    init(_ report: HistoryReplay.Report) {
-        switch report.start {
-        case .empty: (start, base) = ("empty", nil)
-        case .base(let snapshot): (start, base) = ("base", snapshot.path)
-        case .storedState: (start, base) = ("storedTree", nil)
-        }
-        (startIndex, replayed, appliedIndex) = (report.start.index, report.replayed, report.state.applied.index.value)
-        stateHash = report.state.hash.hex
-        (comparedEntries, comparedHashes) = (report.comparisons.entries, report.comparisons.hashes)
-        lastComparedHashIndex = report.comparisons.lastHashIndex
-    }
-}
-
-/// The JSON form of a `HistoryPosition`, with the same fields as in the other commands.
-struct RestorePointJSON: Encodable {
-    let index, v2Index: UInt64
-    let revision: Int64
-    let time: String?
-
-    init(_ position: HistoryPosition) {
-        (index, v2Index, revision) = (position.index, position.keysIndex, position.revision)
-        time = position.time == 0 ? nil : TimestampFormat.format(position.time)
-    }
-}
-
-/// Encodes the fields of two values as one object.
-struct MergedJSON<First: Encodable, Second: Encodable>: Encodable {
-    let first: First
-    let second: Second
-
-    func encode(to encoder: any Encoder) throws {
-        try first.encode(to: encoder)
-        try second.encode(to: encoder)
-    }
 }

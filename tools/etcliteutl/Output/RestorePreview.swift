@@ -1,4 +1,6 @@
+import GoCompat
 import History
+import Presentation
 import Recovery
 
 /// The state that the clients of the old cluster will see after a restore from an archive.
@@ -49,20 +51,12 @@ struct RestorePreview {
             + (marksCompacted ? " --mark-compacted" : "")
     }
 
-    struct JSON: Encodable {
-        let timeline: String
-        let restoredTo, archiveEnd: RestorePointJSON
-        let archiveEndAgeSeconds: Int64?
-        let bump, revision, keysIndex, discardedEntries: UInt64
-        let dryRun, markCompacted: Bool
-    }
-
-    func json(isDryRun: Bool) -> JSON {
-        JSON(
-            timeline: "\(plan.timeline)", restoredTo: RestorePointJSON(plan.target), archiveEnd: RestorePointJSON(plan.newest),
-            archiveEndAgeSeconds: plan.newest.ageSeconds,
-            bump: plan.bump, revision: revision, keysIndex: keysIndex, discardedEntries: discardedEntries, dryRun: isDryRun,
-            markCompacted: marksCompacted)
+    func json(isDryRun: Bool) -> JSONValue {
+        [
+            "timeline": "\(plan.timeline)", "restoredTo": plan.target, "archiveEnd": plan.newest,
+            "archiveEndAgeSeconds": plan.newest.ageSeconds, "bump": plan.bump, "revision": revision, "v2Index": keysIndex,
+            "discardedEntries": discardedEntries, "dryRun": isDryRun, "markCompacted": marksCompacted,
+        ]
     }
 }
 

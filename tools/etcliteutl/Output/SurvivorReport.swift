@@ -31,21 +31,17 @@ struct SurvivorReport {
     var json: JSONValue {
         let directories = choice.survivors.map { survivor -> JSONValue in
             let (identity, last, member) = (survivor.identity, survivor.last, survivor.member)
-            return JSONValue(fields: [
-                ("directory", JSONValue(survivor.path)), ("memberID", identity.map { JSONValue("\($0.member)") }),
-                ("clusterID", identity.map { JSONValue("\($0.cluster)") }), ("name", member.map { JSONValue($0.name) }),
-                ("lastTerm", last.map { JSONValue($0.term.value) }), ("lastIndex", last.map { JSONValue($0.index.value) }),
-                ("commitIndex", survivor.status.map { JSONValue($0.commit.value) }),
-                ("learner", member.map { .bool($0.isLearner) }),
-                ("running", .bool(survivor.isRunning)), ("excluded", survivor.exclusion.map { JSONValue($0.kind.rawValue) }),
-                ("verdict", JSONValue(verdict(survivor))),
-            ])
+            return [
+                "directory": survivor.path, "memberID": identity.map { "\($0.member)" },
+                "clusterID": identity.map { "\($0.cluster)" }, "name": member?.name, "lastTerm": last?.term.value,
+                "lastIndex": last?.index.value, "commitIndex": survivor.status?.commit.value, "learner": member?.isLearner,
+                "running": survivor.isRunning, "excluded": survivor.exclusion?.kind.rawValue, "verdict": verdict(survivor),
+            ]
         }
-        return JSONValue(fields: [
-            ("best", choice.best.map { JSONValue($0.path) } ?? .null), ("reason", JSONValue(reason)),
-            ("hasQuorum", .bool(choice.hasQuorum)), ("directories", .array(directories)),
-            ("commands", .array(steps.flatMap(\.commands).map { JSONValue($0) })),
-        ])
+        return [
+            "best": choice.best?.path.json ?? JSONValue.null, "reason": reason, "hasQuorum": choice.hasQuorum,
+            "directories": directories, "commands": steps.flatMap(\.commands),
+        ]
     }
 
     private func verdict(_ survivor: Survivor) -> String {

@@ -5,6 +5,7 @@ import Kubernetes
 import OperatorText
 import Presentation
 import Recovery
+import StorageFiles
 
 /// The page's queries about bursts of deletions. A burst is identified by the log index at which it began.
 struct AccidentQueries {
@@ -18,15 +19,15 @@ struct AccidentQueries {
     /// The bursts from the one with the ID `start` on, newest first, and the limits of the search.
     func list(from start: UInt64?) -> JSONValue {
         let rest = search.bursts.drop { $0.first.index > start ?? .max }
-        return JSONValue(fields: [
-            ("items", .array(rest.prefix(Self.burstsPerPage).map(row))),
-            ("next", rest.dropFirst(Self.burstsPerPage).first.map { JSONValue("\($0.first.index)") }),
-            ("searched", JSONValue(coverage)), ("warnings", .array(warnings.map { JSONValue($0) })),
-        ])
+        return [
+            "items": rest.prefix(Self.burstsPerPage).map(row),
+            "next": rest.dropFirst(Self.burstsPerPage).first.map { "\($0.first.index)" }, "searched": coverage,
+            "warnings": warnings,
+        ]
     }
 
     /// The objects of one burst: each one that a request named, and then those that it took along.
-    func objects(of id: UInt64?, from start: UInt64?) throws(RecoveryError) -> JSONValue {
+    func objects(of id: UInt64?, from start: UInt64?) throws(StorageError) -> JSONValue {
         guard let burst = search.bursts.first(where: { $0.first.index == id }) else {
             throw .rejected("the history has changed; choose Now to read it again")
         }
@@ -34,8 +35,7 @@ struct AccidentQueries {
         let all = burst.deletions.flatMap { $0.removals.enumerated() }.filter { seen.insert($0.element.key).inserted }
         let rest = all.dropFirst(Int(clamping: start ?? 0))
         let rows = rest.prefix(Self.objectsPerPage).map { offset, removal in
-            let fields: [JSONField] = [("isRoot", .bool(offset == 0)), ("index", JSONValue(removal.change.index))]
-            return JSONValue(fields: scope.item(removal.change.key, isDirectory: false) + fields)
+            scope.item(removal.change.key, isDirectory: false).adding(["isRoot": offset == 0, "index": removal.change.index])
         }
         return UIScope.page(rows, next: rows.count < rest.count ? JSONValue("\(rest.startIndex + rows.count)") : nil)
     }
@@ -65,11 +65,10 @@ struct AccidentQueries {
         }
         let title = names.joined(separator: ", ") + (names.count < burst.deletions.count ? ", …" : "")
         let counts = SafeText.shortened(burst.counts.map { "\($0.count) \($0.resource)" }.joined(separator: ", "), to: 2000)
-        return JSONValue(fields: [
-            ("id", JSONValue(burst.first.index)), ("time", TimeText.json(burst.first.time)),
-            ("title", JSONValue(SafeText.escaped(title.utf8))), ("counts", JSONValue(SafeText.escaped(counts.utf8))),
-            ("objects", JSONValue(burst.objectCount)), ("isUndone", .bool(burst.isUndone)),
-            ("command", JSONValue(UndoAdvice(scope: scope).command(["kube", "undelete"] + burst.arguments))),
-        ])
+        return [
+            "id": burst.first.index, "time": TimeText.json(burst.first.time), "title": SafeText.escaped(title.utf8),
+            "counts": SafeText.escaped(counts.utf8), "objects": burst.objectCount, "isUndone": burst.isUndone,
+            "command": UndoAdvice(scope: scope).command(["kube", "undelete"] + burst.arguments),
+        ]
     }
 }

@@ -110,13 +110,10 @@ struct ChangeQueries {
         let object: ObjectMetadata? = (difference.after ?? difference.before).flatMap { ObjectMetadata($0.value) }
         let summary: String = (scope.layout == nil ? nil : object?.summary) ?? transition.summary
         let isDirectory = (change.after ?? change.before)?.isDirectory == true
-        return JSONValue(fields: [
-            ("key", JSONValue(fields: scope.item(change.key, isDirectory: isDirectory))),
-            ("kind", JSONValue(difference.kind)), ("label", JSONValue(label)), ("index", JSONValue(change.index)),
-            ("position", JSONValue(scope.describe(index: change.index, revision: change.revision))),
-            ("time", TimeText.json(change.time)), ("author", JSONValue(change.author)),
-            ("summary", JSONValue(summary)),
-            ("diff", .array(transition.diff.map { JSONValue($0) })),
-        ])
+        return [
+            "key": scope.item(change.key, isDirectory: isDirectory), "kind": difference.kind, "label": label,
+            "index": change.index, "position": scope.describe(index: change.index, revision: change.revision),
+            "time": TimeText.json(change.time), "author": change.author, "summary": summary, "diff": transition.diff,
+        ]
     }
 }

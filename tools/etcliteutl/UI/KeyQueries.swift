@@ -13,13 +13,11 @@ struct KeyQueries {
 
     /// Tells for each of the page's three views whether it has anything to show.
     func stores() throws(HistoryError) -> JSONValue {
-        let stores = [
-            ("kubernetes", scope.source.layout.namespaceKeys), ("v3", KeySelection(.v3, prefix: [])),
-            ("v2", KeySelection(.v2, prefix: [])),
+        [
+            "kubernetes": try scope.view.hasKeys(scope.source.layout.namespaceKeys, at: scope.index),
+            "v3": try scope.view.hasKeys(KeySelection(.v3, prefix: []), at: scope.index),
+            "v2": try scope.view.hasKeys(KeySelection(.v2, prefix: []), at: scope.index),
         ]
-        var fields: [JSONField] = []
-        for (name, keys) in stores { fields.append((name, .bool(try scope.view.hasKeys(keys, at: scope.index)))) }
-        return JSONValue(fields: fields)
     }
 
     /// One level of the tree. The keys below a child are skipped, not read.
@@ -44,7 +42,7 @@ struct KeyQueries {
         let present = try scope.view.state(of: scope.name, in: scope.space, at: scope.index)
         let removal = present == nil ? try scope.lastChange(of: scope.name, upTo: scope.index) : nil
         guard let state = present ?? removal?.before else {
-            return JSONValue(fields: [("facts", JSONValue("The key does not exist at this moment."))])
+            return ["facts": "The key does not exist at this moment."]
         }
         let display = ValueDisplay(state.value, modRevision: state.modified, options: scope.options)
         let warning = removal.map { "Deleted at \(TimeText.seconds($0.time)) by \($0.author). This was its last value." }
@@ -55,30 +53,21 @@ struct KeyQueries {
             state.lease == 0 ? nil : "lease " + GoFormat.lease(state.lease),
             state.expirationTime.map { "expires " + TimeText.seconds($0) },
         ]
-        return JSONValue(fields: [
-            ("facts", JSONValue(facts.compactMap { $0 }.joined(separator: " · "))), ("text", JSONValue(display.text)),
-            ("warning", warning.map { JSONValue($0) }),
-        ])
+        return ["facts": facts.compactMap { $0 }.joined(separator: " · "), "text": display.text, "warning": warning]
     }
 
     func usage() throws(HistoryError) -> JSONValue {
-        var usage = PrefixUsage(prefix: scope.name, maxGroups: Self.limit.items)
-        try scope.view.scan(scope.keys, at: scope.index) { key, state in
-            if !state.isDirectory { usage.add(key: key, valueBytes: state.value.count) }
-            return .next
+        let report = try scope.view.usage(
+            of: scope.keys, at: scope.index, PrefixUsage(prefix: scope.name, maxGroups: Self.limit.items))
+        func row(_ item: JSONValue, _ amount: UsageReport.Amount) -> JSONValue {
+            item.adding(["keys": amount.keys, "bytes": amount.bytes, "size": GoFormat.size(amount.bytes)])
         }
-        func row(_ item: [JSONField], _ amount: UsageReport.Amount) -> JSONValue {
-            let size = JSONValue(GoFormat.size(amount.bytes))
-            return JSONValue(
-                fields: item + [("keys", JSONValue(amount.keys)), ("bytes", JSONValue(amount.bytes)), ("size", size)])
-        }
-        let report = usage.report
         var groups = report.groups.map {
             row(UIScope.item($0.prefix, isPrefix: $0.prefix.last == UIScope.slash && $0.prefix != scope.name), $0.amount)
         }
-        if report.other.keys > 0 { groups.append(row([("label", JSONValue("(other)"))], report.other)) }
+        if report.other.keys > 0 { groups.append(row(["label": "(other)"], report.other)) }
         let total = "Keys at this moment: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
-        return JSONValue(fields: [("groups", .array(groups)), ("total", JSONValue(total))])
+        return ["groups": groups, "total": total]
     }
 
     /// Rows of the tree.
@@ -98,7 +87,7 @@ struct KeyQueries {
                 return false
             }
             let shown = state?.isDirectory == true ? name + [UIScope.slash] : name
-            items.append(JSONValue(fields: UIScope.item(shown, isPrefix: state?.isDirectory ?? true, labelledFrom: start)))
+            items.append(UIScope.item(shown, isPrefix: state?.isDirectory ?? true, labelledFrom: start))
             bytes += name.count
             return true
         }

@@ -17,17 +17,14 @@ struct TimelineQueries {
         let (start, end) = (scope.window.lowerBound, scope.window.upperBound)
         var axis = TimeAxis(scope.view.recorded)
         let bounds = try axis.divide(scope.window, into: Self.bars)
-        let buckets = try scope.view.activity(of: scope.keys, between: bounds.map(\.index)).map {
-            JSONValue(fields: [
-                ("start", JSONValue($0.start)), ("end", JSONValue($0.end)), ("written", JSONValue($0.written)),
-                ("removed", JSONValue($0.removed)),
-            ])
+        let buckets: [JSONValue] = try scope.view.activity(of: scope.keys, between: bounds.map(\.index)).map {
+            ["start": $0.start, "end": $0.end, "written": $0.written, "removed": $0.removed]
         }
         let ticks = stride(from: 0, to: bounds.count, by: Self.bars / Self.ticks).map { TimeText.json(bounds[$0].time) ?? .null }
-        return JSONValue(fields: [
-            ("source", JSONValue(scope.view.path)), ("windows", scope.changes.windows.json), ("start", JSONValue(start)),
-            ("end", JSONValue(end)), ("buckets", .array(buckets)), ("ticks", .array(ticks)),
-        ])
+        return [
+            "source": scope.view.path, "windows": scope.changes.windows, "start": start, "end": end, "buckets": buckets,
+            "ticks": ticks,
+        ]
     }
 
     /// The moment, the selection, and the command that reverts the one to the other.
@@ -39,13 +36,11 @@ struct TimelineQueries {
         if let namespace = scope.namespace {
             selection = namespace.isEmpty ? "Objects without a namespace" : "Namespace " + SafeText.escaped(namespace.utf8)
         }
-        return JSONValue(fields: [
-            ("index", JSONValue(scope.index)), ("time", TimeText.json(position.time)),
-            ("position", JSONValue(scope.describe(index: scope.index, revision: position.revision(of: scope.space)))),
-            ("selection", JSONValue(selection)), ("purpose", JSONValue(purpose)),
-            ("command", command.map { JSONValue($0) }), ("parents", .array(scope.parents.map(UIQuery.encode))),
-            ("notices", .array(scope.view.notices.map { JSONValue($0) })),
-        ])
+        return [
+            "index": scope.index, "time": TimeText.json(position.time),
+            "position": scope.describe(index: scope.index, revision: position.revision(of: scope.space)), "selection": selection,
+            "purpose": purpose, "command": command, "parents": scope.parents.map(UIQuery.encode), "notices": scope.view.notices,
+        ]
     }
 
     /// The index before the previous change of the selection, or that of the next one. Without one, the moment stays.
@@ -60,6 +55,6 @@ struct TimelineQueries {
                 return false
             }
         }
-        return JSONValue(fields: [("index", JSONValue(found))])
+        return ["index": found]
     }
 }

@@ -43,7 +43,7 @@ struct TreeListing {
             (layout.object(key) == nil ? nil : key, .next)
         }
         let cluster = UIScope.item(layout.selector(ofNamespace: ""), isPrefix: true, label: "(no namespace)")
-        return listing.page(after: isTop && start == nil ? [JSONValue(fields: cluster)] : []) { key, _ in
+        return listing.page(after: isTop && start == nil ? [cluster] : []) { key, _ in
             let name = layout.object(key)?.name ?? ""
             return UIScope.item(isTop ? layout.selector(ofNamespace: name) : key, isPrefix: isTop, label: name)
         }
@@ -90,11 +90,8 @@ struct TreeListing {
         }
     }
 
-    private func page(after first: [JSONValue] = [], _ item: ([UInt8], KeyState?) -> [JSONField]) -> JSONValue {
-        let items = rows.map { row -> JSONValue in
-            let status: JSONField = ("status", row.state == nil ? JSONValue("deleted") : nil)
-            return JSONValue(fields: item(row.key, row.state) + [status])
-        }
+    private func page(after first: [JSONValue] = [], _ item: ([UInt8], KeyState?) -> JSONValue) -> JSONValue {
+        let items = rows.map { item($0.key, $0.state).adding(["status": $0.state == nil ? "deleted" : nil]) }
         return UIScope.page(first + items, next: next.map(UIQuery.encode))
     }
 }

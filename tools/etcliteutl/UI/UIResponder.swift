@@ -5,6 +5,7 @@ import Kubernetes
 import NIOCore
 import Presentation
 import Recovery
+import StorageFiles
 
 /// Serves the page of `etcliteutl ui` and its queries. Every route needs the token and a loopback `Host`, and none writes.
 ///
@@ -35,9 +36,9 @@ final class UIResponder: HTTPResponder {
     static func makeToken() -> String { Hex.encoded((0..<16).map { _ in UInt8.random(in: .min ... .max) }) }
 
     /// - Throws: If the source cannot be read.
-    init(source: UISource, token: String) throws(RecoveryError) {
+    init(source: UISource, token: String) throws(StorageError) {
         (self.source, root) = (source, Array("/\(token)/".utf8))
-        for notice in try openView().notices { Output.standardError("note: \(notice)") }
+        for notice in try openView().notices { Output.note(notice) }
     }
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
@@ -60,9 +61,9 @@ final class UIResponder: HTTPResponder {
             guard let result = try result(of: query) else { return reject(.notFound, "not found") }
             exchange.respond(.ok, .json, body: ByteBuffer(string: result.line))
         } catch let error as HistoryError {
-            reject(.conflict, RecoveryError(error).description)
+            reject(.conflict, StorageError(error).description)
         } catch {
-            reject(error is RecoveryError ? .conflict : .badRequest, "\(error)")
+            reject(error is StorageError ? .conflict : .badRequest, "\(error)")
         }
     }
 
@@ -71,7 +72,7 @@ final class UIResponder: HTTPResponder {
         target.count >= root.count && zip(target, root).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
-    private func openView() throws(RecoveryError) -> StoreView {
+    private func openView() throws(StorageError) -> StoreView {
         if let keptView { return keptView }
         let view = try StoreView(source.path, timeline: source.timeline)
         if view.kind != .directory { keptView = view }
@@ -89,7 +90,7 @@ final class UIResponder: HTTPResponder {
         case "api/accidents":
             let (scope, start) = (try scope(), query.number("from"))
             if start == nil, let progress = try search.advance(in: scope.view) {
-                return JSONValue(fields: [("progress", JSONValue(progress))])
+                return ["progress": progress]
             }
             return AccidentQueries(scope: scope, search: search).list(from: start)
         case "api/accident":
@@ -100,7 +101,7 @@ final class UIResponder: HTTPResponder {
             return try scope().narrowingChanges {
                 try TimelineQueries(scope: $0).seek(isEarlier: query.text("step") == "earlier")
             }
-        case "api/resolve": return JSONValue(fields: [("index", JSONValue(try scope().index))])
+        case "api/resolve": return ["index": try scope().index]
         case "api/children": return try KeyQueries(scope: scope()).children(from: query["from"])
         case "api/search": return try TreeListing.search(query["text"] ?? [], in: scope(), from: query["from"])
         case "api/value": return try KeyQueries(scope: scope()).value()

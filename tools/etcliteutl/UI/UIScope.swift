@@ -141,18 +141,18 @@ struct UIScope {
     /// The fields of a key or prefix that the page can select.
     ///
     /// - Parameter start: The number of leading bytes that the label omits.
-    static func item(_ name: [UInt8], isPrefix: Bool, labelledFrom start: Int = 0) -> [JSONField] {
+    static func item(_ name: [UInt8], isPrefix: Bool, labelledFrom start: Int = 0) -> JSONValue {
         let label = start < name.count ? KeyFormat.format(Array(name[start...])) : "(this name)"
         return item(name, isPrefix: isPrefix, label: label)
     }
 
-    static func item(_ name: [UInt8], isPrefix: Bool, label: String) -> [JSONField] {
+    static func item(_ name: [UInt8], isPrefix: Bool, label: String) -> JSONValue {
         let shown = SafeText.escaped(SafeText.shortened(label, to: 500).utf8)
-        return [("id", UIQuery.encode(name)), ("label", JSONValue(shown)), ("isPrefix", .bool(isPrefix))]
+        return ["id": UIQuery.encode(name), "label": shown, "isPrefix": isPrefix]
     }
 
     /// The same for a key that is listed outside its place in the tree.
-    func item(_ key: [UInt8], isDirectory: Bool) -> [JSONField] {
+    func item(_ key: [UInt8], isDirectory: Bool) -> JSONValue {
         guard let object = layout?.object(key) else {
             return Self.item(key + (isDirectory ? [Self.slash] : []), isPrefix: isDirectory)
         }
@@ -160,6 +160,6 @@ struct UIScope {
     }
 
     static func page(_ items: [JSONValue], next: JSONValue?) -> JSONValue {
-        JSONValue(fields: [("items", .array(items)), ("next", next)])
+        ["items": items, "next": next]
     }
 }

@@ -1,7 +1,7 @@
 import GoCompat
 import OperatorText
 import Presentation
-import Recovery
+import StorageFiles
 
 /// Resolves a command line to a command, parses its flags and runs it, or prints help.
 struct CommandLineRunner: Sendable {
@@ -39,8 +39,8 @@ struct CommandLineRunner: Sendable {
         } catch let failure as CommandError {
             context.console.err(SafeText.printable(failure.text))
             return failure.status
-        } catch let error as RecoveryError {
-            context.console.errorLine("Error: \(error)")
+        } catch let error as StorageError {
+            context.console.errorLine(SafeText.printable("Error: \(error)"))
             return 1
         } catch {
             context.console.errorLine("Error:  \(error)")

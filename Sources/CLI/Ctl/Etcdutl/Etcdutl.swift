@@ -43,11 +43,11 @@ package enum Etcdutl {
         Command(
             name: "completion", usage: CommandTable.completion.usage, argumentsUsage: CommandTable.completion.argumentsUsage,
             action: .v2(completion)),
-        .unsupported("check", "etclite keeps serving v2 keys; to check a data directory, run: etcliteutl check DIR"),
+        .unsupported("check", "etclite keeps serving v2 keys; to check a data directory, run: etcliteutl verify DIR"),
         .unsupported("migrate", "a server upgrades its files when it starts; to go back to etcd, run: etcliteutl export"),
         .unsupported("hash", "etclite has no bbolt buckets; run: etcdutl hashkv FILE"),
         .unsupported("list-bucket", "etclite has no bbolt buckets; run: sqlite3 -readonly DIR/member/tree.db .tables"),
-        .unsupported("iterate-bucket", "etclite has no bbolt buckets; run: etcliteutl ls DIR --v3"),
+        .unsupported("iterate-bucket", "etclite has no bbolt buckets; run: etcliteutl ls DIR"),
     ]
 
     /// Without a directory, the v2 command would download from a server.

@@ -32,12 +32,12 @@ final class BackupHistory: HistorySource {
     func require(after start: UInt64, upTo end: UInt64) throws { try allWindows().require(after: start, upTo: end) }
 
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) async throws -> Bool
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) -> Bool
     ) async throws {
         var remaining: KeySelection? = keys
         while let selection = remaining {
             let page = try await differences(of: selection, after: start, upTo: end, pageSize: pageSize)
-            remaining = try await body(page.differences.map(\.last)) ? page.next.map(keys.resuming) : nil
+            remaining = body(page.differences.map(\.last)) ? page.next.map(keys.resuming) : nil
         }
     }
 

@@ -1,18 +1,17 @@
 import Ctl
-import EtcdFormats
 import GoCompat
 import History
 import HistoryStore
 import Kubernetes
-import OperatorText
-import Presentation
 import Recovery
+import StateStore
+import StorageFiles
 
-/// The v3 history in a data directory, a backup or an archive, up to the state that it had at `init` or `refresh`.
+/// The history of one store in a data directory, a backup or an archive, up to the state that it had at `init` or `refresh`.
 final class FileHistory: HistorySource {
     static let otherClusterFlag = Flag("other-cluster", kind: .bool, usage: "accept a --source of another Kubernetes cluster")
 
-    let space = KeySpace.v3
+    let space: KeySpace
     let isFiltered = false
     private(set) var now: HistoryPosition
     let isBackup: Bool
@@ -23,34 +22,27 @@ final class FileHistory: HistorySource {
     let excluded: ExcludedPrefixes
 
     let path: String
+    private let timeline: String?
     private var windows: [RetainedWindow]
     /// Nil while paused.
     private var openView: StoreView?
 
-    init(_ path: String, timeline: String?, scope: StoreView.Scope, console: Console) throws {
-        let view = try Self.open(path, timeline: timeline, scope: scope)
-        for notice in view.notices { console.errorLine("Warning: " + SafeText.printable(notice)) }
-        (self.path, now, isBackup, windows) = (path, try view.current(), view.kind == .backup, view.changes.windows)
+    init(_ view: StoreView, of source: FileSource, space: KeySpace) throws {
+        self.space = space
+        path = source.path
+        timeline = source.timeline
+        now = try view.current()
+        windows = view.changes.windows
         openView = view
         isRunning = view.isRunning
+        isBackup = view.kind == .backup
         isDirectory = view.kind == .directory
-        excluded = ExcludedPrefixes(value: Array(view.excludedPrefixes.joined(separator: "\n".utf8)))
-        if !excluded.all.isEmpty {
-            console.errorLine("Warning: the source was recorded with --exclude-prefix, and lacks the keys below \(excluded).")
-        }
-    }
-
-    private static func open(_ path: String, timeline: String?, scope: StoreView.Scope) throws(CommandError) -> StoreView {
-        guard !SnapshotSummary.isEtcdSnapshot(path) else {
-            throw CommandError(
-                v3: "\(path) is a snapshot of etcd; convert it with `etcliteutl restore` and then `etcliteutl backup`")
-        }
-        do { return try StoreView(path, timeline: timeline, scope: scope) } catch { throw CommandError(v3: "--source: \(error)") }
+        excluded = ExcludedPrefixes(value: space == .v2 ? [] : Array(view.excludedPrefixes.joined(separator: "\n".utf8)))
     }
 
     private func view() throws -> StoreView {
         if let openView { return openView }
-        let view = try Self.open(path, timeline: nil, scope: .everything)
+        let view = try StoreView(path)
         guard (try? view.changes.position(at: now.index)) == now else {
             throw CommandError(v3: "\(path) no longer has the history that this command began with; run it again")
         }
@@ -82,9 +74,8 @@ final class FileHistory: HistorySource {
         if present == nil, !needsProof, try view().kind == .archive { return }
         do {
             // An archive was opened without its base snapshots, and may have none.
-            let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil
             let states =
-                try view().kind == .archive ? Self.open(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
+                try view().kind == .archive ? StoreView(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
             own = try states.state(of: key, in: .v3, at: now.index)
         } catch {
             if needsProof { throw rejection("the source has no readable state that shows the namespace kube-system") }
@@ -126,29 +117,22 @@ final class FileHistory: HistorySource {
         try view().changes.windows.require(after: start, upTo: end)
     }
 
-    func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) async throws -> Bool
-    ) async throws {
-        let limit = pageSize.map { PageLimit(items: $0) } ?? PageLimit()
-        var after = start
-        while after < end {
-            var (page, bytes, reached) = ([KeyChange](), 0, end)
-            try view().changes.visitChanges(of: keys, after: after, upTo: end) { change in
-                if let last = page.last, last.index != change.index, page.count >= limit.items || bytes >= limit.bytes {
-                    reached = last.index
-                    return false
-                }
-                page.append(change)
-                bytes += change.bytes
-                return true
-            }
-            after = try await body(page) ? reached : end
-        }
+    func requireUsableHistory(hasFoundChanges: Bool) throws {
+        guard !hasFoundChanges, isDirectory, HistoryFile.all(in: DataDirectory(path: path).history).isEmpty else { return }
+        throw StorageError.rejected(
+            "\(path) has no history: it is turned off, or no server has recorded any yet. Check --history-retention")
+    }
+
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) -> Bool)
+        throws
+    {
+        guard start < end else { return }
+        try view().changes.visitChanges(of: keys, after: start, upTo: end) { body([$0]) }
     }
 
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws -> DifferencePage {
         var page = try view().changes.differences(
-            of: keys, after: start, upTo: end, limit: pageSize.map { PageLimit(items: $0) } ?? PageLimit())
+            of: keys, after: start, upTo: end, limit: pageSize.map { PageLimit(items: $0, bytes: 32 << 20) } ?? PageLimit())
         page.differences.removeAll { $0.key == ExcludedPrefixes.key }
         return page
     }

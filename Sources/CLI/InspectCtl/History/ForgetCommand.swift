@@ -19,7 +19,9 @@ struct ForgetCommand {
             """,
         flags: [
             Flag("before", kind: .string(), usage: "erase the changes up to this moment (required)"),
-            Flag("wait", kind: .duration(default: 600_000_000_000, text: "10m0s"), usage: "how long to wait for the members"),
+            Flag(
+                "wait", kind: .duration(default: 600_000_000_000, text: "10m0s", allowsDays: true),
+                usage: "how long to wait for the members"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API, and read @N as a v2 index"),
         ], action: .v3(run))

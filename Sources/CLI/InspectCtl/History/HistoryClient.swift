@@ -17,7 +17,7 @@ final class HistoryClient: HistorySource {
         let endpoint: V3.Endpoint
         let status: Inspect.Status
 
-        var windows: [RetainedWindow] { status.windows.map(\.window) }
+        var windows: [RetainedWindow] { status.windows }
     }
 
     let space: KeySpace
@@ -65,7 +65,7 @@ final class HistoryClient: HistorySource {
         let certainDifference = time - min(max(time, sentAt), Self.systemTime)
         clockDifference = abs(certainDifference) > Self.maxClockDifference ? time - sentAt : 0
         ttlReading = (status.origin.ttlTime, .now)
-        (members, problems, now) = ([], [], status.current.position)
+        (members, problems, now) = ([], [], status.current)
         candidates = connection.otherEndpoints(than: endpoint, status.origin)
         add(Member(endpoint: endpoint, status: status))
     }
@@ -127,6 +127,10 @@ final class HistoryClient: HistorySource {
         return HistoryError.notRetained(windows)
     }
 
+    func requireUsableHistory(hasFoundChanges: Bool) throws {
+        guard !windows.isEmpty, members.allSatisfy(\.status.problems.isEmpty) else { throw notRetained() }
+    }
+
     func printProblems() {
         for problem in problems { console.errorLine("Warning: " + SafeText.printable(problem)) }
         problems = []
@@ -159,7 +163,7 @@ final class HistoryClient: HistorySource {
             await askAllMembers()
             members.removeAll { $0.endpoint == member.endpoint }
             guard members.isEmpty else { return nil }
-            if let windows = error.windows { throw HistoryError.notRetained(windows.map(\.window)) }
+            if let windows = error.windows { throw HistoryError.notRetained(windows) }
             throw CommandError(v3: problems.joined(separator: "\n"))
         }
     }
@@ -198,9 +202,9 @@ final class HistoryClient: HistorySource {
             let member = members[asked]
             asked += 1
             do throws(Inspect.Failure) {
-                let found: Inspect.Position = try await connection.call(
+                let found: HistoryPosition = try await connection.call(
                     Inspect.Query.position.path(in: space), Inspect.Request(moment), at: member.endpoint)
-                if found.position.index <= now.index { return found.position }
+                if found.index <= now.index { return found }
                 if case .time = moment { return now }
             } catch {
                 if let unclear = error.unclearTime { throw HistoryError.unclearTime(unclear) }
@@ -213,7 +217,7 @@ final class HistoryClient: HistorySource {
 
     func visitChanges(
         of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?,
-        _ body: ([KeyChange]) async throws -> Bool
+        _ body: ([KeyChange]) -> Bool
     ) async throws {
         try await require(after: start, upTo: end)
         var request = Inspect.Request(keys)
@@ -230,7 +234,7 @@ final class HistoryClient: HistorySource {
                 }
                 guard (page.after, page.skip) > (after, skip) else { throw Self.invalidResponse(member) }
                 (after, skip, isFiltered) = (page.after, page.skip, isFiltered || page.isFiltered)
-                guard try await body(page.changes.map { $0.change(in: space) }) else { return }
+                guard body(page.changes.map { $0.change(in: space) }) else { return }
             }
         }
     }

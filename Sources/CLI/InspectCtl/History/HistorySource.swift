@@ -5,10 +5,10 @@ import History
 import Presentation
 import Recovery
 
-/// The past of one key store, for `revert` and `kube`: the cluster's own history, or the files that `--source` names.
+/// The past of one key store: the cluster's own history, or the files that `--source` names.
 ///
 /// Files may lag behind the cluster or come from another one, so present states and guards must come from `TargetCluster`.
-/// The methods throw `HistoryError`, `CommandError` or `V3.CallError`.
+/// The methods throw `HistoryError`, `StorageError`, `CommandError` or `V3.CallError`.
 protocol HistorySource: AnyObject {
     var space: KeySpace { get }
     /// The last state that the source has.
@@ -22,9 +22,11 @@ protocol HistorySource: AnyObject {
     func isInFuture(_ moment: Moment) -> Bool
     /// Throws unless the source has every change after `start` and up to `end`.
     func require(after start: UInt64, upTo end: UInt64) async throws
+    /// Throws if a query for all that is retained would mislead, because the history is turned off or unreadable.
+    func requireUsableHistory(hasFoundChanges: Bool) throws
     /// Passes the changes of the entries after `start` and up to `end` to `body`, page by page, until it returns false.
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) async throws -> Bool
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) -> Bool
     ) async throws
     /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
     /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
@@ -38,6 +40,7 @@ protocol HistorySource: AnyObject {
 
 extension HistorySource {
     func pause() {}
+    func requireUsableHistory(hasFoundChanges: Bool) {}
 
     func isInFuture(_ moment: Moment) -> Bool {
         guard case .time(let time) = moment, moment != .latest else { return false }
@@ -64,7 +67,7 @@ extension HistorySource {
         }
     }
 
-    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyChange]) async throws -> Bool)
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyChange]) -> Bool)
         async throws
     {
         try await visitChanges(of: keys, after: start, upTo: end, pageSize: nil, body)
@@ -72,11 +75,12 @@ extension HistorySource {
 
     /// Passes all pages of `differences` to `body`.
     func visitDifferences(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyDifference]) async throws -> Void
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int? = nil,
+        _ body: ([KeyDifference]) async throws -> Void
     ) async throws {
         var remaining: KeySelection? = keys
         while let selection = remaining {
-            let page = try await differences(of: selection, after: start, upTo: end, pageSize: nil)
+            let page = try await differences(of: selection, after: start, upTo: end, pageSize: pageSize)
             remaining = page.next.map(keys.resuming)
             try await body(page.differences)
         }
@@ -90,17 +94,25 @@ extension V3.Invocation {
         Flag("timeline", kind: .string(), usage: "the timeline to read, if the archive in --source has several"),
     ]
 
-    /// Opens the files of `--source`; nil without that flag.
-    func fileHistory(scope: StoreView.Scope) throws -> FileHistory? {
+    /// Nil without `--source`.
+    func fileSource() throws -> FileSource? {
         guard flags.given.contains("source") else {
             guard flags.given.contains("timeline") else { return nil }
             throw CommandError(v3: "--timeline selects within an archive; name one with --source", status: CommandError.badUsage)
         }
+        return FileSource(
+            flags.string("source"), timeline: flags.given.contains("timeline") ? flags.string("timeline") : nil,
+            space: KeySpace.allCases.first { flags.bool($0.name) }, errorLine: console.errorLine)
+    }
+
+    /// Opens the v3 keys of `--source` for `revert` or `kube`; nil without that flag.
+    func fileHistory(scope: StoreView.Scope) throws -> FileHistory? {
+        guard let source = try fileSource() else { return nil }
         guard keySpace == .v3 else {
-            throw CommandError(v3: "--source is for v3 keys; read v2 keys with `etcliteutl get`", status: CommandError.badUsage)
+            throw CommandError(
+                v3: "revert --source is for v3 keys; read v2 keys with `etcliteutl get`", status: CommandError.badUsage)
         }
-        let timeline = flags.given.contains("timeline") ? flags.string("timeline") : nil
-        return try FileHistory(flags.string("source"), timeline: timeline, scope: scope, console: console)
+        return try FileHistory(source.open(scope), of: source, space: .v3)
     }
 
     /// Opens `--source`, or else the cluster's history.

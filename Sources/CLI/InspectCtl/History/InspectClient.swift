@@ -81,7 +81,7 @@ struct InspectClient: Sendable {
             return Inspect.Failure(
                 .unavailable,
                 "the server does not support this command, so it is probably etcd; name an etclite member\(v2)"
-                    + (path.hasPrefix(Inspect.pathPrefix + "v3/") ? ". revert and kube also work with --source" : "")
+                    + (path.hasPrefix(Inspect.pathPrefix + "v3/") ? ", or read a recording with --source" : "")
             )
         default:
             let text = (Inspect.decode(response.body) as ErrorBody?)?.message ?? "see its log"

@@ -2,8 +2,6 @@ import Ctl
 import FoundationEssentials
 import GoCompat
 import History
-import InspectProto
-import MVCC
 import Presentation
 
 /// The commands that etcdctl does not have. They serve both key stores, so they do not depend on ETCDCTL_API.
@@ -13,7 +11,11 @@ package enum InspectCommands {
         UpgradeCommands.command,
     ]
 
-    private static let v2 = Flag("v2", kind: .bool, usage: "use the v2 key tree, where a prefix names a directory")
+    private static let storeFlags =
+        V3.Invocation.sourceFlags + [
+            Flag("v2", kind: .bool, usage: "use the v2 keys, where a prefix names a directory"),
+            Flag("v3", kind: .bool, usage: "use the v3 keys (the default, unless only v2 keys match in --source)"), consistency,
+        ]
     private static let consistency = Flag(
         "consistency", kind: .string(default: "l"),
         usage: "Linearizable(l), or Serializable(s), which works without a quorum but may miss recent writes")
@@ -29,12 +31,12 @@ package enum InspectCommands {
             Flag("prefix", kind: .bool, usage: "show all keys with this prefix"),
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "show the changes up to <when>"),
-            Flag("limit", kind: .int, usage: "stop after this many changes"),
+            Flag("limit", kind: .int, usage: "stop after this many changes; 0 shows all"),
             Flag("brief", kind: .bool, usage: "print one line for each change, without the values"),
             Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
             Flag("by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"),
-            Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"), v2, consistency,
-        ], action: .v3(HistoryCommands.history))
+            Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"),
+        ] + storeFlags, action: .v3(HistoryCommands.history))
 
     private static let diff = Command(
         name: "diff", usage: "Shows the keys that differ between two moments", argumentsUsage: "[options] [prefix] --from <when>",
@@ -46,26 +48,31 @@ package enum InspectCommands {
         flags: [
             Flag("from", kind: .string(), usage: "the earlier moment (required)"),
             Flag("to", kind: .string(), usage: "the later moment, instead of the present"),
-            Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"), v2, consistency,
-        ], action: .v3(HistoryCommands.diff))
+            Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"),
+        ] + storeFlags, action: .v3(HistoryCommands.diff))
 
     private static let usage = Command(
         name: "du", usage: "Shows the keys and bytes below a prefix, largest group first", argumentsUsage: "[options] [prefix]",
-        description: "Counts the bytes of the keys and their current values, without earlier revisions.",
+        description: """
+            Counts the bytes of the keys and their values, without earlier revisions.
+
+            <when> is \(Moment.syntax).
+            """,
         flags: [
+            Flag("at", kind: .string(), usage: "with --source, count the keys as they were at <when>"),
             Flag("depth", kind: .number(default: 1), usage: "the number of path components after the prefix that name a group"),
-            Flag("prefix", kind: .bool, usage: "count the keys with this prefix (the default)"), v2, consistency,
-        ], action: .v3(LoadCommands.usage))
+            Flag("prefix", kind: .bool, usage: "count the keys with this prefix (the default)"),
+        ] + storeFlags, action: .v3(HistoryCommands.usage))
 
     private static let top = Command(
         name: "top", usage: "Shows the busiest prefixes and clients", argumentsUsage: "[options]",
         description: "Counts the reads and writes of both APIs on all members for a few seconds. Needs the role root.",
         flags: [
-            Flag("duration", kind: .duration(default: 3_000_000_000, text: "3s"), usage: "how long to count"),
+            Flag("duration", kind: .duration(default: 3_000_000_000, text: "3s", allowsDays: true), usage: "how long to count"),
             Flag("depth", kind: .number(default: 2), usage: "the number of directories that name a prefix"),
             Flag("limit", kind: .number(default: 20), usage: "the number of prefixes and of clients to list"),
             Flag("v2", kind: .bool, usage: "count only the requests of the v2 API"),
-        ], action: .v3(LoadCommands.top))
+        ], action: .v3(TopCommand.run))
 
     private static let status = Command(
         name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
@@ -92,27 +99,8 @@ extension V3.Invocation {
         }
     }
 
-    /// The keys that the only argument names; without one, all keys.
-    func selectedKeys(isPrefix: Bool) throws(CommandError) -> KeySelection {
-        guard arguments.count <= 1 else {
-            throw CommandError(v3: "expected one key or prefix; quote a moment such as '10m ago'", status: CommandError.badUsage)
-        }
-        return keys(named: arguments.first ?? "", isPrefix: isPrefix)
-    }
-
-    func keys(named name: String, isPrefix: Bool) -> KeySelection {
-        let key = KeyFormat.parse(name)
-        guard keySpace == .v2 else { return isPrefix ? KeySelection(.v3, prefix: key) : KeySelection(.v3, KeyRange(key)) }
-        let cleaned = GoText.cleaned(path: key)
-        let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
-        return isPrefix ? KeySelection(subtree: path) : KeySelection(.v2, KeyRange(path))
-    }
-
-    /// Says on stderr why a result may be shorter than expected.
-    func explainResult(isFiltered: Bool, isEmpty: Bool, _ emptyText: String) {
-        if isFiltered { console.errorLine("Keys that you may not read are left out.") }
-        if isEmpty, options.format != .json {
-            console.errorLine(emptyText + (keySpace == .v3 ? " For the v2 key tree, add --v2." : ""))
-        }
+    func positive(_ name: String) throws(CommandError) -> Int {
+        guard flags.int(name) > 0 else { throw CommandError(v3: "--\(name) must be at least 1", status: CommandError.badUsage) }
+        return Int(clamping: flags.int(name))
     }
 }

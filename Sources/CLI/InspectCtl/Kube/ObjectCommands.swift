@@ -18,7 +18,7 @@ enum ObjectCommands {
     static let get = Command(
         name: "get", usage: "Prints an object as it was at a moment", argumentsUsage: "[options] <kind> <name>",
         description: """
-            Prints YAML (-o yaml, the default) or JSON (-o json) that kubectl can apply.
+            Prints YAML, or with -w json JSON, that kubectl can apply. kubectl's -o works too.
 
             <when> is \(Moment.syntax).
             """,
@@ -30,7 +30,7 @@ enum ObjectCommands {
     static let history = Command(
         name: "history", usage: "Shows the changes of an object, by field", argumentsUsage: "[options] <kind> <name>",
         description: """
-            Prints the changes oldest first. With -o json, one object per line.
+            Prints the changes oldest first. With -w json, one object per line.
 
             <when> is \(Moment.syntax).
             """,

@@ -30,7 +30,7 @@ final class UndeleteCommand {
                 usage: "also restore objects with an encryption key or a version that no other object has"),
             // The garbage collector looks for new CRDs every 30 s.
             Flag(
-                "wait", kind: .duration(default: 40_000_000_000, text: "40s"),
+                "wait", kind: .duration(default: 40_000_000_000, text: "40s", allowsDays: true),
                 usage: "how long the objects must stay; the next Pod may take three times as long"),
             Flag(
                 "plan", kind: .string(), usage: "the file of an unfinished undelete, in case the history has lost the deletions"),
@@ -100,10 +100,9 @@ final class UndeleteCommand {
 
     private static func findAccident(_ reader: DeletionReader, saved: RevertPlan?, _ console: Console) async throws -> Accident {
         // The history is preferred, because it also knows what was deleted since.
-        if let saved, (try? await reader.history.require(after: saved.header.to.position.index, upTo: saved.header.index)) == nil
-        {
+        if let saved, (try? await reader.history.require(after: saved.header.to.index, upTo: saved.header.index)) == nil {
             let changes = try await saved.changes()
-            if let found = reader.accident(from: changes, after: saved.header.to.position.index, upTo: saved.header.index) {
+            if let found = reader.accident(from: changes, after: saved.header.to.index, upTo: saved.header.index) {
                 console.errorLine(
                     "Warning: the history has lost these deletions. They are read from --plan, which knows of no later one.")
                 return found
@@ -303,8 +302,8 @@ final class UndeleteCommand {
 /// The writes of an undelete can push the accident out of the history, so it is saved first, one change to a page.
 extension RevertPlan {
     fileprivate static func save(_ accident: Accident, as subject: Subject) async throws -> RevertPlan {
-        func position(_ index: UInt64) -> Inspect.Position {
-            Inspect.Position(HistoryPosition(index: index, time: 0, revision: 0, keysIndex: 0))
+        func position(_ index: UInt64) -> HistoryPosition {
+            HistoryPosition(index: index, time: 0, revision: 0, keysIndex: 0)
         }
         let indexes = accident.deletions.map(\.root.change.index)
         let end = indexes[indexes.count - 1]

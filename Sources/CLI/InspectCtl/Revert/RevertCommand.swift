@@ -189,11 +189,9 @@ final class RevertCommand {
     /// Prints one object, which is complete even if `body` fails.
     private func printJSON(_ report: RevertReport? = nil, _ body: (RevertReport) async throws -> Void) async throws {
         let report = report ?? RevertReport(.json, print: console.out)
-        let head = JSONValue(fields: [
-            ("api", JSONValue(history.space.name)), ("to", to.json), ("until", until.json),
-            ("dryRun", .bool(flags.bool("dry-run"))),
-            ("command", JSONValue(resumeCommand)),
-        ])
+        let head: JSONValue = [
+            "api": history.space.name, "to": to, "until": until, "dryRun": flags.bool("dry-run"), "command": resumeCommand,
+        ]
         console.out(head.line.dropLast() + #","keys":["#)
         var isFinished = false
         defer { console.line(#"],"counts":\#(report.json.line),"filtered":\#(history.isFiltered),"finished":\#(isFinished)}"#) }

@@ -22,8 +22,8 @@ final class RevertPlan {
 
     struct Header: Codable {
         let subject: Subject
-        let to: Inspect.Position
-        let until: Inspect.Position
+        let to: HistoryPosition
+        let until: HistoryPosition
         /// The log index up to which the pages have the later changes.
         let index: UInt64
         let expirations: [Data: Int64]
@@ -70,7 +70,7 @@ final class RevertPlan {
     static func save(_ source: RevertSource, to: HistoryPosition, until: HistoryPosition) async throws -> RevertPlan {
         let lost = try await source.lostDirectories()
         let header = Header(
-            subject: Subject(source), to: Inspect.Position(to), until: Inspect.Position(until),
+            subject: Subject(source), to: to, until: until,
             index: source.history.now.index,
             expirations: Dictionary(uniqueKeysWithValues: lost.expirations.map { (Data($0), $1) }),
             hasAllDirectories: lost.isComplete)

@@ -45,7 +45,7 @@ final class RevertReport {
         return parts.filter { $0.0 > 0 }.map { "\($0) \($1)" }.joined(separator: ", ")
     }
 
-    var json: JSONValue { JSONValue(fields: RevertStep.Status.allCases.map { ($0.rawValue, JSONValue(self[$0])) }) }
+    var json: JSONValue { .object(RevertStep.Status.allCases.map { (Array($0.rawValue.utf8), self[$0].json) }) }
 }
 
 extension RevertStep {
@@ -78,21 +78,19 @@ extension RevertStep {
         case .lock: (label, detail) = ("skip", "it belongs to a lock or an election; only --force changes it")
         case .tooLarge: (label, detail) = ("skip", "the guarded write is larger than the server accepts")
         }
-        return label + String(repeating: " ", count: 10 - label.count) + KeyFormat.format(key) + "  " + detail
+        return ColumnLayout.padded(label, to: 10) + KeyFormat.format(key) + "  " + detail
     }
 
     fileprivate var json: JSONValue {
-        let later = laterChange.map { change in
-            JSONValue(fields: [
-                ("index", JSONValue(change.index)), ("time", TimeText.json(change.time)),
-                ("user", change.user.map { .string($0) }),
-                ("client", .string(change.client)), ("action", JSONValue(change.action.name)),
-            ])
+        let later = laterChange.map { change -> JSONValue in
+            [
+                "index": change.index, "time": TimeText.json(change.time), "user": change.user.map { JSONValue.string($0) },
+                "client": JSONValue.string(change.client), "action": change.action.name,
+            ]
         }
-        let fields: [JSONField] = [
-            ("action", JSONValue(action)), ("status", JSONValue(status.rawValue)),
-            ("withoutExpiry", losesExpiry ? .bool(true) : nil), ("laterChange", later),
+        return [
+            "key": JSONBytes(key), "action": action, "status": status.rawValue, "withoutExpiry": losesExpiry ? true : nil,
+            "laterChange": later,
         ]
-        return JSONValue(fields: JSONValue.fields("key", bytes: key) + fields)
     }
 }

@@ -19,7 +19,7 @@ struct RevertSetup {
         guard flags.arguments.count == 1, !(flags.bool("exact") && flags.bool("prefix")) else {
             throw CommandError(v3: "revert takes one prefix, or one key with --exact", status: CommandError.badUsage)
         }
-        let keys = try invocation.selectedKeys(isPrefix: !flags.bool("exact"))
+        let keys = KeyArgument(flags.arguments[0], isPrefix: !flags.bool("exact")).keys(in: invocation.keySpace)
         let (to, until) = (try invocation.moment("to"), try invocation.moment("until"))
         let forceUntil = try invocation.moment("force-until")
         let files = try invocation.fileHistory(scope: .changes(from: to ?? .latest, to: nil))
@@ -40,7 +40,7 @@ struct RevertSetup {
         let plan = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
         let (start, end): (HistoryPosition, HistoryPosition)
         if let plan {
-            (start, end) = (plan.header.to.position, plan.header.until.position)
+            (start, end) = (plan.header.to, plan.header.until)
         } else {
             for (flag, moment) in [("to", to), ("until", until), ("force-until", forceUntil)]
             where moment.map(history.isInFuture) == true {

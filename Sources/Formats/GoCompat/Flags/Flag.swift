@@ -9,8 +9,8 @@ package struct Flag: Sendable {
         case strings
         case int
         case number(default: Int64)
-        /// `default` is in nanoseconds; `text` is the same value as shown in the help.
-        case duration(default: Int64, text: String)
+        /// `default` is in nanoseconds; `text` is the same value as shown in the help. Only etclite's own flags allow days.
+        case duration(default: Int64, text: String, allowsDays: Bool = false)
     }
 
     /// The first name is the key in `ParsedFlags`.
@@ -50,7 +50,7 @@ package struct Flag: Sendable {
         case .number(let value): "\(usage) (default: \(value))"
         case .string(let value): value.isEmpty ? usage : "\(usage) (default: \"\(value)\")"
         case .int: "\(usage) (default: 0)"
-        case .duration(_, let text): "\(usage) (default: \(text))"
+        case .duration(_, let text, _): "\(usage) (default: \(text))"
         }
     }
 }

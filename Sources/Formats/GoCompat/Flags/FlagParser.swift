@@ -98,7 +98,7 @@ extension ParsedFlags {
         case .strings: lists[name] = []
         case .int: ints[name] = 0
         case .number(let value): ints[name] = value
-        case .duration(let nanoseconds, _): durations[name] = nanoseconds
+        case .duration(let nanoseconds, _, _): durations[name] = nanoseconds
         }
     }
 
@@ -119,8 +119,8 @@ extension ParsedFlags {
             let result = GoLiteral.integer(text, as: Int64.self)
             if let reason = result.flagError { throw invalid(reason) }
             ints[name] = result.number
-        case .duration:
-            guard let value = GoLiteral.duration(text) else { throw invalid("parse error") }
+        case .duration(_, _, let allowsDays):
+            guard let value = GoLiteral.duration(text, allowsDays: allowsDays) else { throw invalid("parse error") }
             durations[name] = value
         }
     }

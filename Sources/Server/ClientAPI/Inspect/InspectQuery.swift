@@ -55,7 +55,7 @@ struct InspectQuery: Sendable {
                 archiver: archiver)
         case .position:
             guard let moment = request.moment else { return nil }
-            return Inspect.Position(try files.position(at: moment, in: space))
+            return try files.position(at: moment, in: space)
         case .changes:
             guard let after = request.after, let end = request.upTo, after <= end, request.skip ?? 0 >= 0 else { return nil }
             let (changes, next) = try files.changes(

@@ -172,7 +172,8 @@ enum ConfigFile {
             switch option.kind {
             case .boolean: "true or false"
             case .unsigned, .signed: "a whole number without a unit"
-            case .duration: "a duration in s, m or h, such as 90m or 168h"
+            case .duration: "a duration in s, m or h, such as 90m"
+            case .durationWithDays: "a duration in s, m, h or d, such as 90m or 7d"
             case .choice(let choices): choices.joined(separator: " or ")
             default: "a single value"
             }
@@ -212,9 +213,9 @@ enum ConfigFile {
             guard jsonType(node) == "number" else { throw wrongType(node, target) }
             guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
             return text
-        case .duration:
+        case .duration, .durationWithDays:
             // A file that etcd accepts may have a unit, under a key that its release does not know.
-            if jsonType(node) == "string", GoLiteral.duration(text) != nil { return text }
+            if jsonType(node) == "string", OptionValue.validationError(text, option.kind) == nil { return text }
             // The file has integer nanoseconds, whereas a flag needs a unit.
             guard jsonType(node) == "number", let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)
@@ -253,7 +254,7 @@ enum ConfigFile {
         case .boolean: "bool"
         case .unsigned(let type): type.rawValue
         case .signed: "int64"
-        case .duration: "time.Duration"
+        case .duration, .durationWithDays: "time.Duration"
         case .list: "[]string"
         case .text, .path, .urls, .origins, .choice, .featureGates, .address, .bindAddress: "string"
         }

@@ -10,6 +10,8 @@ struct Option: Sendable {
         case unsigned(UnsignedType)
         case signed
         case duration
+        /// A duration that may also have the unit `d`, for etclite's own flags.
+        case durationWithDays
         /// Comma separated `scheme://host:port`.
         case urls
         /// `*`, or comma separated URLs (`--cors`).
@@ -88,8 +90,8 @@ struct Option: Sendable {
         switch kind {
         case .boolean:
             GoLiteral.bool(text) != GoLiteral.bool(defaultValue)
-        case .duration:
-            !text.isEmpty && GoLiteral.duration(text) ?? 0 != GoLiteral.duration(defaultValue) ?? 0
+        case .duration, .durationWithDays:
+            !text.isEmpty && GoLiteral.duration(text, allowsDays: true) ?? 0 != GoLiteral.duration(defaultValue) ?? 0
         default:
             text != defaultValue && !(text.isEmpty)
         }

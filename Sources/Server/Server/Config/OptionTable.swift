@@ -71,7 +71,7 @@ enum OptionTable {
             "auto-heal", .boolean, "true", in: .member,
             "Replace a corrupt or missing state database from another member, or from the history and the log."),
         Option(
-            "scrub-interval", .duration, "30s", in: .member,
+            "scrub-interval", .durationWithDays, "30s", in: .member,
             "Minimum pause between two background checks of all stored data; longer for a large store. 0 turns them off."),
         Option("max-snapshots", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of snapshot files to retain."),
         Option("max-wals", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of WAL files to retain."),
@@ -169,8 +169,8 @@ enum OptionTable {
     // etclite's own flags.
     private static let history: [Option] = [
         Option(
-            "history-retention", .duration, "24h", in: .history,
-            "Time, such as 90m or 168h, for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."
+            "history-retention", .durationWithDays, "24h", in: .history,
+            "Time, such as 90m or 7d, for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."
         ),
         Option(
             "history-max-bytes", .unsigned(.uint64), "", in: .history,
@@ -179,10 +179,11 @@ enum OptionTable {
             "archive-dir", .path, "", in: .history,
             "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."),
         Option(
-            "archive-retention", .duration, "0s", in: .history,
-            "How far back --archive-dir must be restorable, such as 720h; older files are removed. 0 keeps everything."),
+            "archive-retention", .durationWithDays, "0s", in: .history,
+            "How far back --archive-dir must be restorable, such as 30d; older files are removed. 0 keeps everything."),
         Option(
-            "archive-interval", .duration, "60s", in: .history, "Maximum time from a write until it is archived; at least 1s."),
+            "archive-interval", .durationWithDays, "60s", in: .history,
+            "Maximum time from a write until it is archived; at least 1s."),
         Option(
             "archive-command", .text, "", in: .history,
             "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive. Of the members with the same command, one archives at a time."

@@ -15,8 +15,8 @@ enum OptionValue {
                 ? GoLiteral.integer(text, as: UInt32.self).flagError : GoLiteral.integer(text, as: UInt64.self).flagError
         case .signed:
             return GoLiteral.integer(text, as: Int64.self).flagError
-        case .duration:
-            return GoLiteral.duration(text) == nil ? "parse error" : nil
+        case .duration, .durationWithDays:
+            return GoLiteral.duration(text, allowsDays: kind == .durationWithDays) == nil ? "parse error" : nil
         case .featureGates:
             do { _ = try FeatureGates.parse(text) } catch { return error.text }
             return nil

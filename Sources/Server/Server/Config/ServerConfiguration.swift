@@ -245,13 +245,13 @@ extension ServerConfiguration {
         let progress = settings.duration("watch-progress-notify-interval")
         if progress > 0 { watchProgressNanoseconds = max(progress, 100_000_000) }
         checkpointsLeases = settings.boolean("enable-lease-checkpoint") || settings.boolean("enable-lease-checkpoint-persist")
-        func seconds(_ name: String) -> Int { Int((Double(GoLiteral.duration(text(name)) ?? 0) / 1e9).rounded(.up)) }
+        func seconds(_ name: String) -> Int { Int((Double(settings.duration(name)) / 1e9).rounded(.up)) }
         (keepAliveSeconds, keepAliveTimeoutSeconds) = (seconds("grpc-keepalive-interval"), seconds("grpc-keepalive-timeout"))
         forceNewCluster = settings.boolean("force-new-cluster")
         isImportDryRun = settings.boolean("import-etcd-dry-run")
         importsEtcd = settings.boolean("import-etcd") || isImportDryRun
         healsAutomatically = settings.boolean("auto-heal")
-        scrubIntervalNanoseconds = GoLiteral.duration(text("scrub-interval")) ?? 0
+        scrubIntervalNanoseconds = settings.duration("scrub-interval")
         enableV2 = settings.boolean("enable-v2") && text("v2-deprecation") == "not-yet"
         forbidsV2Keys = ["write-only", "gone"].contains(text("v2-deprecation"))
         if settings.boolean("open-v2-keys") { accessPolicy.openKeys.insert(.v2) }
@@ -275,13 +275,13 @@ extension ServerConfiguration {
         logFormat = Self.logFormat(settings)
         maxV2Events = count("v2-max-events")
         history.maxBytes = settings.isGiven("history-max-bytes") ? count("history-max-bytes") : nil
-        history.retention = GoLiteral.duration(text("history-retention")) ?? 0
+        history.retention = settings.duration("history-retention")
         // No space at all turns the history off too.
         if history.maxBytes == 0 { (history.retention, history.maxBytes) = (0, nil) }
         history.archiveDirectory = settings.isGiven("archive-dir") ? text("archive-dir") : nil
         history.archiveCommand = settings.isGiven("archive-command") ? text("archive-command") : nil
-        history.archiveRetention = GoLiteral.duration(text("archive-retention")) ?? 0
-        history.archiveInterval = GoLiteral.duration(text("archive-interval")) ?? 0
+        history.archiveRetention = settings.duration("archive-retention")
+        history.archiveInterval = settings.duration("archive-interval")
         tokens = (try? TokenOptions(settings.text("auth-token"))) ?? TokenOptions()
         tokenSeconds = UInt32(clamping: settings.unsigned("auth-token-ttl"))
         memory = MemoryPlan(read: hostEnvironment.readText)

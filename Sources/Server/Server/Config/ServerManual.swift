@@ -35,7 +35,9 @@ enum ServerManual {
             case .boolean: .none
             case .path: option.name.hasSuffix("-dir") ? .directory : .file
             case .choice(let words): .words(words)
-            case .text, .unsigned, .signed, .duration, .urls, .origins, .list, .featureGates, .address, .bindAddress: .any
+            case .text, .unsigned, .signed, .duration, .durationWithDays, .urls, .origins, .list, .featureGates, .address,
+                .bindAddress:
+                .any
             }
         let defaultNote = option.defaultValue.isEmpty || option.kind == .boolean ? "" : " Default: \(option.defaultValue)."
         return ProgramManual.Option(["--" + option.name], value, option.help + HelpText.supportNote(option) + defaultNote)

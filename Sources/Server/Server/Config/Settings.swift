@@ -28,7 +28,7 @@ struct Settings: Sendable {
     func boolean(_ name: String) -> Bool { GoLiteral.bool(text(name)) ?? false }
 
     /// In nanoseconds.
-    func duration(_ name: String) -> Int64 { GoLiteral.duration(text(name)) ?? 0 }
+    func duration(_ name: String) -> Int64 { GoLiteral.duration(text(name), allowsDays: true) ?? 0 }
 
     func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }
 

@@ -73,7 +73,7 @@ enum StartupChecks {
         }
         for (name, allowsZero) in [("history-retention", true), ("archive-retention", true), ("archive-interval", false)]
         where settings.isGiven(name) {
-            let duration = GoLiteral.duration(settings.text(name)) ?? 0
+            let duration = settings.duration(name)
             if allowsZero, duration == 0 { continue }
             guard (HistorySettings.second...HistorySettings.maxDuration).contains(duration) else {
                 throw .verification(

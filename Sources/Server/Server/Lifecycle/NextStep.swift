@@ -26,7 +26,7 @@ struct NextStep {
 
     /// For corruption that the member has not tried to heal. `check` recommends salvage only if replay cannot avoid the loss.
     static func findRemedy(_ directory: DataDirectory) -> NextStep {
-        NextStep("For the remedy", run: "etcliteutl check \(quoted(directory.path))")
+        NextStep("For the remedy", run: "etcliteutl verify \(quoted(directory.path))")
     }
 
     static func inspect(_ path: String) -> NextStep {
@@ -64,7 +64,7 @@ struct NextStep {
             return NextStep("Free some space and start again. To see how much is left", run: "df -h \(paths)")
         case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
         case .removed, .sqlite, .failed:
-            return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl check \(path)")
+            return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl verify \(path)")
         case .rejected, .newerFormat:
             // An error before the lock is taken concerns the permissions.
             guard case .process(let pid?) = directory.lockHolder else { return inspect(directory.member) }

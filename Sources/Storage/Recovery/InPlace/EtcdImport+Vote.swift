@@ -22,7 +22,7 @@ extension EtcdImport {
         var voterSets = [systemKeys.voters]
         var everyone = systemKeys.members
         for offset in 0..<log.count {
-            let (index, effect) = try mappingFormatErrors { () throws(EtcdFormatError) in try log.effect(of: offset) }
+            let (index, effect) = try log.effect(of: offset)
             if case .v2System(let commands) = effect { for command in commands { _ = systemKeys.apply(command, at: 0) } }
             guard case .membership(let change) = effect else { continue }
             for command in try commands(for: change, systemKeys) { _ = systemKeys.apply(command, at: 0) }

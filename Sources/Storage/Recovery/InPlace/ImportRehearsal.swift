@@ -58,12 +58,9 @@ package struct ImportRehearsal {
             try requireSpace(converted: copy.convertedBytes)
             return .imported(try ImportRehearsal(finishing: converted, at: copy, startedAt: start))
         } catch {
-            switch error {
-            case .diskFull, .locked, .removed, .sqlite, .failed: throw error
-            case .rejected, .newerFormat, .corrupted:
-                return .rejected(
-                    "\(error)".replacing(copy.wal, with: site.wal).replacing(scratch.path, with: site.directory.path))
-            }
+            if error.isIOFailure { throw error }
+            return .rejected(
+                "\(error)".replacing(copy.wal, with: site.wal).replacing(scratch.path, with: site.directory.path))
         }
     }
 
@@ -93,8 +90,8 @@ package struct ImportRehearsal {
         let descriptor = open(target, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot create \(target)", errno) }
         defer { close(descriptor) }
-        var copy = try mappingFormatErrors { () throws(EtcdFormatError) in try LiveBoltCopy(source) }
-        while let bytes = try mappingFormatErrors({ () throws(EtcdFormatError) in try copy.next() }) {
+        var copy = try LiveBoltCopy(source)
+        while let bytes = try copy.next() {
             try FileOperations.writeAll(bytes[...], to: descriptor, name: target)
         }
         let (end, beginning) = copy.finish()

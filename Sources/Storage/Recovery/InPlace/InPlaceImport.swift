@@ -98,7 +98,7 @@ package final class InPlaceImport {
         let outcome = try etcd.write(to: member + "/" + Self.backupName)
         notices = outcome.notices
         if let database = etcd.database {
-            hashes = try mappingFormatErrors { () throws(EtcdFormatError) in try database.revisionHashes() }
+            hashes = try database.revisionHashes()
         }
         return ImportVote.Contents(
             compacted: hashes.compacted, revision: hashes.latest, endHash: outcome.endHash, corruptMembers: outcome.corruptMembers

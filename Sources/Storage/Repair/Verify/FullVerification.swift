@@ -12,8 +12,8 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
     /// The table, row, page or frame.
     package let location: String
     package let problem: String
-    /// Whether a later release wrote the file, which is then no defect.
-    package private(set) var isNewerFormat = false
+    /// The text of `StorageError.newerFormat` if a later release wrote the file, which is then no defect.
+    package private(set) var newerFormat: String?
 
     package init(file: String, location: String, problem: String) {
         self.file = file
@@ -28,7 +28,7 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
             self.init(file: file, location: "the file", problem: text)
         case .newerFormat, .locked, .removed, .sqlite: self.init(file: file, location: "the file", problem: error.description)
         }
-        isNewerFormat = error.isNewerFormat
+        if case .newerFormat(let text) = error { newerFormat = text }
     }
 
     package var description: String { "\(file): \(location): \(problem)" }

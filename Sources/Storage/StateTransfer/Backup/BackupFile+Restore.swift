@@ -107,7 +107,7 @@ extension BackupFile {
         return manifest
     }
 
-    /// The state hash covers the value that a read returns, but not a redundant second value, which `etcliteutl check` would
+    /// The state hash covers the value that a read returns, but not a redundant second value, which `etcliteutl verify` would
     /// report.
     private static func requireConsistentValues(in database: String, from file: String) throws(StorageError) {
         let reader = try StateReader(path: database, as: .immutable)

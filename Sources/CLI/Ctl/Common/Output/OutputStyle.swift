@@ -1,6 +1,4 @@
 import Glibc
-import OperatorText
-import Presentation
 
 /// Controls tables and colours in terminal output.
 ///
@@ -32,20 +30,4 @@ struct OutputStyle: Sendable {
 
     func paint(_ text: String, _ colour: Colour) -> String { isColoured ? "\u{1b}[\(colour.rawValue)m\(text)\u{1b}[0m" : text }
 
-    /// Formats a table with columns as wide as their widest cell, separated by two spaces. The cells must not contain colour
-    /// codes.
-    ///
-    /// - Parameter paint: Colours a cell, given its text and column, after the widths are computed.
-    static func table(_ header: [String], _ rows: [[String]], paint: (String, Int) -> String = { cell, _ in cell }) -> String {
-        let rows = rows.map { $0.map(SafeText.printable) }
-        let widths = header.indices.map { column in ([header] + rows).map { column < $0.count ? $0[column].count : 0 }.max() ?? 0
-        }
-        func line(_ cells: [String], _ paint: (String, Int) -> String) -> String {
-            cells.enumerated().map { column, cell in
-                let padding = column == cells.count - 1 ? 0 : widths[column] - cell.count + 2
-                return paint(cell, column) + String(repeating: " ", count: padding)
-            }.joined() + "\n"
-        }
-        return line(header) { cell, _ in cell } + rows.map { line($0, paint) }.joined()
-    }
 }

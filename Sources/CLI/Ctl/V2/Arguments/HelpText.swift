@@ -1,4 +1,5 @@
 import GoCompat
+import Presentation
 
 /// The v2 help pages, in etcdctl's layout.
 struct HelpText: Sendable {
@@ -62,9 +63,6 @@ struct HelpText: Sendable {
 
     /// Formats the rows as two aligned columns.
     private func table(_ rows: [(String, String)]) -> String {
-        let width = rows.map(\.0.count).max() ?? 0
-        return rows.map { left, right in
-            "   \(left)\(String(repeating: " ", count: max(width - left.count, 0)))  \(right)\n"
-        }.joined()
+        ColumnLayout.text(rows.map { ["   " + $0, $1] }) + "\n"
     }
 }

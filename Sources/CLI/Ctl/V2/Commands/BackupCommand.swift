@@ -1,5 +1,6 @@
 import HTTPTransport
 import Recovery
+import StorageFiles
 
 /// The `backup` command: copies the keys into a data directory for a single member with new IDs.
 enum BackupCommand {
@@ -17,7 +18,7 @@ enum BackupCommand {
                 : try Restore.backUp(
                     source, into: target, walDirectory: walDirectory,
                     progress: invocation.console.progress("reading \(source)").report)
-        } catch let error as RecoveryError {
+        } catch let error as StorageError {
             throw CommandError(lines: error.description)
         } catch let failure as ClusterError {
             throw CommandError(failure, status: CommandError.serverError)

@@ -1,4 +1,6 @@
 import Discovery
+import OperatorText
+import Presentation
 
 /// The v2 `member` commands.
 enum MemberCommands {
@@ -41,13 +43,14 @@ enum MemberCommands {
                 member.id, member.name, state, member.peerURLs.joined(separator: ","), member.clientURLs.joined(separator: ","),
             ]
         }
-        return OutputStyle.table(["ID", "NAME", "STATE", "PEER URLS", "CLIENT URLS"], rows) { cell, _ in
+        let header = ["ID", "NAME", "STATE", "PEER URLS", "CLIENT URLS"]
+        return ColumnLayout.text([header] + rows.map { $0.map { SafeText.printable($0) } }) { cell in
             switch cell {
             case "leader": style.paint(cell, .green)
             case "unstarted": style.paint(cell, .yellow)
             default: cell
             }
-        }
+        } + "\n"
     }
 
     /// Adds a member and prints the environment variables to start it with.

@@ -80,7 +80,7 @@ extension V3 {
             case .strings: "=\(flag.placeholder)"
             case .int: "=0"
             case .number(let value): "=\(value)"
-            case .duration(_, let text): "=\(text)"
+            case .duration(_, let text, _): "=\(text)"
             }
         }
 

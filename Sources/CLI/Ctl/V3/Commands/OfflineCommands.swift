@@ -1,4 +1,5 @@
 import Recovery
+import StorageFiles
 
 /// The `hashkv` and `defrag --data-dir` commands, which work on files.
 extension V3 {
@@ -22,7 +23,7 @@ extension V3 {
         @Sendable static func defragment(_ invocation: Invocation) async throws {
             let path = invocation.flags.string("data-dir")
             guard !path.isEmpty else { throw CommandError(v3: "required flag(s) \"data-dir\" not set") }
-            do throws(RecoveryError) {
+            do throws(StorageError) {
                 if let sizes = try Defragmentation.run(path) {
                     invocation.console.errorLine(
                         "finished defragmenting \(path): \(sizes.before) bytes before, \(sizes.after) after")

@@ -4,6 +4,7 @@ import EtcdProto
 import Glibc
 import GoCompat
 import Recovery
+import StorageFiles
 
 /// The `snapshot` commands. A snapshot of etclite is an SQLite backup file; a snapshot of etcd is a bbolt file.
 extension V3 {
@@ -40,7 +41,7 @@ extension V3 {
                 try target.finish()
             } catch let failure as CallError {
                 throw CommandError(v3: failure.description, status: CommandError.interrupted)
-            } catch let error as RecoveryError {
+            } catch let error as StorageError {
                 throw CommandError(v3: error.description, status: CommandError.interrupted)
             }
             invocation.console.line("Snapshot saved at \(path)")

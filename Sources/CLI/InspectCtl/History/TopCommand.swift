@@ -4,27 +4,10 @@ import History
 import InspectProto
 import Presentation
 
-/// `etclitectl du` and `top`. See "Space and load" in docs/history.md.
-enum LoadCommands {
-    @Sendable static func usage(_ invocation: V3.Invocation) async throws {
-        let (keys, isJSON) = (try invocation.selectedKeys(isPrefix: true), try invocation.printsJSON())
-        var request = Inspect.Request(keys)
-        request.depth = try positive("depth", invocation)
-        let client = try await InspectClient(invocation, usesToken: keys.space == .v3)
-        var usage = PrefixUsage(prefix: keys.subtree.map { $0 + [UInt8(ascii: "/")] } ?? keys.range.start)
-        var isFiltered = false
-        repeat {
-            let part: Inspect.Usage = try await client.callAny(Inspect.Query.usage.path(in: keys.space), request).response
-            part.add(to: &usage)
-            (request.cursor, isFiltered) = (part.next, isFiltered || part.isFiltered)
-        } while request.cursor != nil
-        let report = usage.report
-        invocation.console.line(isJSON ? report.json.line : report.text)
-        invocation.explainResult(isFiltered: isFiltered, isEmpty: report.total.keys == 0, "No keys.")
-    }
-
-    @Sendable static func top(_ invocation: V3.Invocation) async throws {
-        let (limit, isJSON) = (try positive("limit", invocation), try invocation.printsJSON())
+/// `etclitectl top`. See "Space and load" in docs/history.md.
+enum TopCommand {
+    @Sendable static func run(_ invocation: V3.Invocation) async throws {
+        let (limit, isJSON) = (try invocation.positive("limit"), try invocation.printsJSON())
         let milliseconds = Int(invocation.flags.duration("duration") / 1_000_000)
         guard (1...Inspect.maxSampleMilliseconds).contains(milliseconds), invocation.arguments.isEmpty else {
             throw CommandError(v3: "top takes no argument, and a --duration from 1ms to 10m", status: CommandError.badUsage)
@@ -41,17 +24,17 @@ enum LoadCommands {
             guard !clients.rows.isEmpty else { return invocation.console.line("No key requests \(scope).") }
             return invocation.console.line("Key requests \(scope):\n\n\(prefixes.text("PREFIX"))\n\n\(clients.text("CLIENT"))")
         }
-        let fields: [JSONField] = [
-            ("milliseconds", JSONValue(milliseconds)), ("members", JSONValue(samples.count)),
-            ("prefixes", prefixes.json("prefix")), ("clients", clients.json("client")),
+        let json: JSONValue = [
+            "milliseconds": milliseconds, "members": samples.count, "prefixes": prefixes.json("prefix"),
+            "clients": clients.json("client"),
         ]
-        invocation.console.line(JSONValue(fields: fields).line)
+        invocation.console.line(json.line)
     }
 
     /// One sample from each member that can be reached, all taken at the same time.
     private static func sample(_ invocation: V3.Invocation, milliseconds: Int) async throws -> [Inspect.Traffic] {
         var request = Inspect.Request()
-        request.depth = try positive("depth", invocation)
+        request.depth = try invocation.positive("depth")
         let client = try await InspectClient(invocation, usesToken: false)
         // A sample of no length lists the members.
         let (first, endpoint): (Inspect.Traffic, _) = try await client.callAny(Inspect.trafficPath, request)
@@ -75,12 +58,6 @@ enum LoadCommands {
         return Array(samples.values)
     }
 
-    private static func positive(_ flag: String, _ invocation: V3.Invocation) throws(CommandError) -> Int {
-        guard invocation.flags.int(flag) > 0 else {
-            throw CommandError(v3: "--\(flag) must be at least 1", status: CommandError.badUsage)
-        }
-        return Int(clamping: invocation.flags.int(flag))
-    }
 }
 
 /// The prefixes or the clients of `top`.
@@ -96,18 +73,16 @@ private struct TrafficTable {
                 "v\(row.name.api)", row.name.text.map { KeyFormat.format(Array($0)) } ?? "(other)",
             ]
         }
-        return ColumnLayout.text([["PER SECOND", "READS", "WRITES", "WRITTEN", "API", heading]] + lines)
+        return ColumnLayout.text([["PER SECOND", "READS", "WRITES", "WRITTEN", "API", heading]] + lines, isRightAligned: true)
     }
 
-    func json(_ field: String) -> JSONValue {
-        .array(
-            rows.map { row in
-                let name = row.name.text.map { JSONValue.fields(field, bytes: Array($0)) } ?? [("other", .bool(true))]
-                let counts: [JSONField] = [
-                    ("api", JSONValue("v\(row.name.api)")), ("reads", JSONValue(row.counts.reads)),
-                    ("writes", JSONValue(row.counts.writes)), ("writtenBytes", JSONValue(row.counts.writtenBytes)),
-                ]
-                return JSONValue(fields: name + counts)
-            })
+    func json(_ field: String) -> [JSONValue] {
+        rows.map { row in
+            [
+                field: row.name.text.map { JSONBytes(Array($0)) }, "other": row.name.text == nil ? true : nil,
+                "api": "v\(row.name.api)", "reads": row.counts.reads, "writes": row.counts.writes,
+                "writtenBytes": row.counts.writtenBytes,
+            ]
+        }
     }
 }

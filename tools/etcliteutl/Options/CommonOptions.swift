@@ -4,23 +4,28 @@ import StorageFiles
 
 /// The options that the commands share.
 struct CommonOptions: ParsableArguments {
-    @Flag(help: "Print JSON with stable field names instead of text.")
-    var json = false
+    enum Format: String, CaseIterable, ExpressibleByArgument {
+        case simple, table, json
+    }
+
+    @Option(
+        name: [.customShort("w", allowingJoined: true), .long],
+        help: ArgumentHelp("The output format. Only JSON is stable; the other two are the same text.", valueName: "format"))
+    var writeOut = Format.simple
+
+    @Flag(name: .customLong("json"), help: "Short for -w json.")
+    var hasJSONFlag = false
 
     @Flag(help: "Report progress on standard error even if it is not a terminal.")
     var progress = false
+
+    var json: Bool { hasJSONFlag || writeOut == .json }
 
     func progressPrinter(_ stage: String) -> ProgressPrinter {
         ProgressPrinter(stage, isForced: progress, write: Output.standardError)
     }
 
     func progressReporter() -> ProgressReport { progressPrinter("reading").report }
-}
-
-/// The argument that names the input data directory.
-struct DirectoryArgument: ParsableArguments {
-    @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
-    var directory: String
 }
 
 /// Parses `--initial-advertise-peer-urls`.

@@ -33,11 +33,11 @@ struct RemoteOptions: ParsableArguments {
             let command = ArchiveCommand("exec > %p; " + listCommand.replacing("%", with: "%%"), isInteractive: true)
             try Self.run(command, path: path, name: "", pauses: Self.pauses)
             listing = try Data(contentsOf: URL(filePath: path))
-        } catch { throw RecoveryError.inaccessible("cannot list the archive: \(error); check --list-command") }
+        } catch { throw StorageError.failed("cannot list the archive: \(error); check --list-command") }
         let names = [UInt8](listing).split { $0 < 0x20 }.map { String(decoding: $0, as: UTF8.self) }
         // The newest timeline must not be overlooked because it is in a directory.
         if let name = names.first(where: { Timeline(String(decoding: $0.utf8.prefix { $0 != 0x2F }, as: UTF8.self)) != nil }) {
-            throw RecoveryError.rejected(
+            throw StorageError.rejected(
                 "--list-command printed \(name), of a timeline's directory; name that directory in both commands")
         }
         let command = ArchiveCommand(restoreCommand, isInteractive: true)

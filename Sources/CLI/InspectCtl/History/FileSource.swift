@@ -1,0 +1,113 @@
+import EtcdFormats
+import History
+import OperatorText
+import Presentation
+import Recovery
+import StorageFiles
+
+/// A data directory, a backup or an archive on a command line: `--source` of `etclitectl`, or the first argument of `etcliteutl`.
+package struct FileSource {
+    let path: String
+    let timeline: String?
+    /// Nil chooses the store that has matching keys.
+    let space: KeySpace?
+    let progress: ProgressReport?
+    private let errorLine: (String) -> Void
+
+    package init(
+        _ path: String, timeline: String?, space: KeySpace?, progress: ProgressReport? = nil,
+        errorLine: @escaping (String) -> Void
+    ) {
+        self.path = path
+        self.timeline = timeline
+        self.space = space
+        self.progress = progress
+        self.errorLine = errorLine
+    }
+
+    private func note(_ text: String) { errorLine("note: " + SafeText.printable(text)) }
+
+    /// Opens the files, and reports what a result will omit.
+    func open(_ scope: StoreView.Scope) throws -> StoreView {
+        guard !SnapshotSummary.isEtcdSnapshot(path) else {
+            throw StorageError.rejected(
+                "\(path) is a snapshot of etcd; convert it with `etcliteutl restore` and then `etcliteutl backup`")
+        }
+        let view = try StoreView(path, timeline: timeline, scope: scope, progress: progress)
+        let excluded = space == .v2 ? [] : view.excludedPrefixes.map { SafeText.escaped($0) }
+        view.notices.forEach(note)
+        if !excluded.isEmpty {
+            note("the keys that begin with \(excluded.joined(separator: ", ")) are missing, because the recorder excluded them")
+        }
+        progress?("searching", 0, nil)
+        return view
+    }
+
+    /// Runs `body` with the named keys and the log index of `moment`, which is nil for the present.
+    package func read(_ name: KeyArgument, at moment: Moment?, _ body: (StoreView, KeySelection, UInt64) throws -> Void) throws {
+        let view = try open(.keys(at: moment))
+        let reported = view.notices
+        let space = chooseStore { view.matches(name.keys(in: $0), at: moment) }
+        try body(view, name.keys(in: space), view.index(at: moment, in: space))
+        for notice in view.notices where !reported.contains(notice) { note(notice) }
+    }
+
+    /// Opens the changes between two moments, in the store of the named keys.
+    func history(of name: KeyArgument, from start: Moment?, to end: Moment?) throws -> FileHistory {
+        let view = try open(.changes(from: start, to: end))
+        guard view.kind != .backup else {
+            throw StorageError.rejected("\(path) is a backup, which has no history; name a data directory or an archive")
+        }
+        return try FileHistory(view, of: self, space: chooseStore { view.mentions(name.keys(in: $0)) })
+    }
+
+    /// The store that a flag names. Otherwise it is v3, unless only v2 has a match. Points out matches that the choice leaves out.
+    ///
+    /// - Parameter matches: Nil if that is unknown. Such a store is preferred to one without a match, so that the query reports
+    ///   why it cannot be read, and not that the key is missing.
+    private func chooseStore(matches: (KeySpace) -> Bool?) -> KeySpace {
+        if let space {
+            let other: KeySpace = space == .v2 ? .v3 : .v2
+            if matches(other) == true, matches(space) == false {
+                note("only the \(other.name) store has matching keys: use --\(other.name)")
+            }
+            return space
+        }
+        let matchesV2 = matches(.v2)
+        if matchesV2 == false { return .v3 }
+        let matchesV3 = matches(.v3)
+        if matchesV3 == false || matchesV3 == nil && matchesV2 == true { return .v2 }
+        if matchesV2 == true { note("these are the v3 keys; there are also matching v2 keys: add --v2") }
+        return .v3
+    }
+}
+
+extension StoreView {
+    /// Whether a query of this moment concerns the store of these keys; nil if its state is not retained, or is unreadable.
+    fileprivate func matches(_ keys: KeySelection, at moment: Moment?) -> Bool? {
+        do throws(HistoryError) {
+            if try hasKeys(keys, at: index(at: moment, in: keys.space)) { return true }
+            // A revision is another moment in each store, so the keys of that moment alone must not decide.
+            if case .revision = moment { return mentions(keys) }
+            return false
+        } catch .notYet {
+            return mentions(keys)
+        } catch {
+            return mentions(keys) ? true : nil
+        }
+    }
+
+    /// Whether a selected key exists or has a retained change. Errors are left for the query itself to report.
+    fileprivate func mentions(_ keys: KeySelection) -> Bool {
+        // The keys of an archive are in a base snapshot, which would have to be verified first.
+        if kind != .archive, (try? hasKeys(keys, at: lastIndex)) == true { return true }
+        var isFound = false
+        for window in changes.windows where !isFound {
+            try? changes.visitChanges(of: keys, after: window.start.index, upTo: window.end.index) { _ in
+                isFound = true
+                return false
+            }
+        }
+        return isFound
+    }
+}

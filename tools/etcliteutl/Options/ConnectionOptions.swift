@@ -1,0 +1,58 @@
+import ArgumentParser
+import FoundationEssentials
+import HTTPTransport
+import TLS
+
+/// The options that reach a server, with etcdctl's names and environment variables.
+struct ConnectionOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Comma-separated members. Defaults to ETCDCTL_ENDPOINTS or 127.0.0.1:2379.", valueName: "urls"))
+    var endpoints: String?
+
+    @Option(help: ArgumentHelp("The CAs that verify the server. Defaults to ETCDCTL_CACERT.", valueName: "file"))
+    var cacert: String?
+
+    @Option(help: ArgumentHelp("The client certificate. Defaults to ETCDCTL_CERT.", valueName: "file"))
+    var cert: String?
+
+    @Option(help: ArgumentHelp("The key of the client certificate. Defaults to ETCDCTL_KEY.", valueName: "file"))
+    var key: String?
+
+    @Flag(name: .customLong("insecure-skip-tls-verify"), help: "Accept any server certificate.")
+    var trustsAnyServer = false
+
+    @Option(help: "NAME or NAME:PASSWORD. Defaults to ETCDCTL_USER.")
+    var user: String?
+
+    @Option(help: "The user's password. Defaults to ETCDCTL_PASSWORD, which other users of the host cannot see.")
+    var password: String?
+
+    /// Like `etclitectl`, reads the variables of API 2 after those of API 3.
+    private func variable(_ names: String...) -> String? {
+        names.compactMap { ProcessInfo.processInfo.environment["ETCDCTL_" + $0] }.first { !$0.isEmpty }
+    }
+
+    func tls() throws -> TLSSettings {
+        var tls = TLSSettings()
+        tls.trustedCAFile = cacert ?? variable("CACERT", "CA_FILE")
+        tls.certificateFile = cert ?? variable("CERT", "CERT_FILE")
+        tls.keyFile = key ?? variable("KEY", "KEY_FILE")
+        tls.trustsAnyServer = trustsAnyServer || variable("INSECURE_SKIP_TLS_VERIFY") == "true"
+        guard (tls.certificateFile == nil) == (tls.keyFile == nil) else { throw ValidationError("give both --cert and --key") }
+        return tls
+    }
+
+    /// At least one.
+    func urls() throws -> [HTTPURL] {
+        let scheme = try tls() == TLSSettings() ? "http://" : "https://"
+        let texts = (endpoints ?? variable("ENDPOINTS", "ENDPOINT", "PEERS") ?? "127.0.0.1:2379").split(separator: ",")
+        guard !texts.isEmpty else { throw ValidationError("--endpoints must not be empty") }
+        return try texts.map { try HTTPURL(parsing: ($0.contains("://") ? "" : scheme) + $0) }
+    }
+
+    func credentials() throws -> (name: String, password: String)? {
+        guard let user = user ?? variable("USER", "USERNAME") else { return nil }
+        if let password = password ?? variable("PASSWORD") { return (user, password) }
+        guard let colon = user.firstIndex(of: ":") else { throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD") }
+        return (String(user[..<colon]), String(user[colon...].dropFirst()))
+    }
+}

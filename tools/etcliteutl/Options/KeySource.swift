@@ -1,0 +1,61 @@
+import ArgumentParser
+import FoundationEssentials
+import History
+import InspectCtl
+import Presentation
+
+/// The arguments that select a data directory, a backup or an archive, and the store to read.
+struct KeySource: ParsableArguments {
+    @Argument(help: "A data directory, a backup file or an archive.")
+    var source: String
+
+    @Flag(name: .customLong("v2"), help: "Use the v2 keys, where a prefix names a directory.")
+    var isV2 = false
+
+    @Flag(
+        name: .customLong("v3"),
+        help: "Use the v3 keys (the default, unless only v2 keys match). Binary keys are printed and entered as X'00FF'.")
+    var isV3 = false
+
+    @Option(help: ArgumentHelp("The timeline to read, if the archive has several.", valueName: "id"))
+    var timeline: String?
+
+    func validate() throws {
+        if isV2, isV3 { throw ValidationError("give either --v2 or --v3") }
+    }
+
+    func files(_ common: CommonOptions) -> FileSource {
+        FileSource(
+            source, timeline: timeline, space: isV2 ? .v2 : isV3 ? .v3 : nil, progress: common.progressReporter(),
+            errorLine: Output.standardError)
+    }
+
+    func query(_ name: String?, isPrefix: Bool = true, _ common: CommonOptions) -> KeyQuery {
+        KeyQuery(
+            KeyArgument(name ?? "", isPrefix: isPrefix), in: .files(files(common)), isJSON: common.json,
+            line: { Output.print($0) }, errorLine: Output.standardError)
+    }
+}
+
+/// The state that `replay` or `restore` builds.
+struct TargetOptions: ParsableArguments {
+    @Option(help: Moment.help("The moment whose state to build"), transform: Moment.option)
+    var to: Moment?
+
+    @Flag(help: "Read @N in --to as a v2 index instead of a v3 revision.")
+    var v2 = false
+
+    var space: KeySpace { v2 ? .v2 : .v3 }
+}
+
+extension Moment {
+    /// Parses the value of a WHEN option.
+    @Sendable static func option(_ text: String) throws -> Moment {
+        do { return try Moment(parsing: text, now: Int64(Date().timeIntervalSince1970 * 1e9)) } catch {
+            throw ValidationError(error.description)
+        }
+    }
+
+    /// The help of a WHEN option.
+    static func help(_ purpose: String) -> ArgumentHelp { ArgumentHelp("\(purpose): \(syntax).", valueName: "when") }
+}
