@@ -127,6 +127,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         readFrames()
         // Release the read buffer.
         if input.readableBytes == 0 { input = ByteBuffer() } else { withInput { $0.discardReadBytes() } }
+        if input.isMostlyUnused { input = ByteBuffer(bytes: input.readableBytesView) }
     }
 
     /// Like `write`, but for `input`.

@@ -33,6 +33,8 @@ struct ForceNewClusterTests {
         let survivor = try #require(last).0
         let others = cluster.members.filter { $0 !== survivor }
         try Files.copy(survivor.directory, to: testDir("untouched"))
+        let warning = "can lack writes"
+        #expect(try Program.etcliteutl("backup", survivor.directory, testDir("of-three.db")).text.contains(warning))
 
         survivor.flags.append("--force-new-cluster")
         try survivor.start()
@@ -41,6 +43,8 @@ struct ForceNewClusterTests {
         #expect(try Self.memberIDs(survivor.client()) == [id])
         #expect(try ledger.violations(on: survivor) == [])
         #expect(try survivor.client().put("/alone", "1").isSuccess)
+        let backup = try Program.etcliteutl("backup", survivor.directory, testDir("alone.db"))
+        #expect(backup.succeeded && !backup.text.contains(warning))
 
         // The other two form a quorum of the old configuration. They must learn of their removal before they acknowledge any
         // write.

@@ -60,6 +60,10 @@ struct BackupCommand: AsyncParsableCommand {
         let manifest = try Remedy.suggesting(for: paths[0]) {
             try Backup.make(of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
         }
+        if manifest.configuration.voters.contains(where: { $0 != manifest.member }) {
+            Output.note(
+                "one member's files can lack writes that its cluster has acknowledged; if that is running, use --endpoints")
+        }
         return (manifest, omittedTail)
     }
 

@@ -37,7 +37,7 @@ struct Remedy {
             commands = ["mkdir -m 700 \(kept) && mv \(directory)/member/tree.db* \(kept)", "etclite --data-dir \(directory)"]
         case .log:
             text =
-                "a member discards corrupt entries that it has applied. If it does not start, replace it if the others have a "
+                "try to start the member, which may not need these entries. If that fails, replace it if the others have a "
                 + "majority; otherwise save what is readable:"
             commands = ["etcliteutl salvage \(directory) --into \(new)"]
         case .state(canReplay: true):

@@ -37,7 +37,7 @@ struct RestorePreview {
             plan.bump == 0
             ? "those that have seen a later one MISS CHANGES until they are restarted"
             : "those that have seen a later one get \"compacted\", and must list again"
-        return "the history up to revision \(old) is kept; \(later)"
+        return "the revisions up to \(old) are kept; \(later)"
     }
 
     private var v2Watchers: String {

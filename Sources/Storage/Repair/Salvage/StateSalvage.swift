@@ -121,7 +121,8 @@ package final class StateSalvage {
 
     private var identity: Identity {
         let ids = tables.manifest?.dropFirst().prefix(2).compactMap { MemberID(hex: String(decoding: $0.bytes, as: UTF8.self)) }
-        return log?.identity ?? Identity(member: ids?.first ?? .none, cluster: ClusterID(ids?.last?.value ?? 0), origin: "unknown")
+        return log?.identity
+            ?? Identity(member: ids?.first ?? .none, cluster: ClusterID(ids?.last?.value ?? 0), origin: "unknown")
     }
 
     private var verificationProblems: [String] {
