@@ -9,7 +9,7 @@ struct RestoreIdentityTests {
     private let scratch = TestDirectory()
     private let urls = ["a": ["http://10.0.0.1:2380"], "b": ["http://10.0.0.2:2380"]]
 
-    private func restore(_ source: String, as name: String, bump: UInt64 = 0, into path: String) throws -> MemberID {
+    private func restore(_ source: String, as name: String, bump: UInt64 = 0, into path: String) throws -> ClusterID {
         let restore = Restore(name: name, peerURLs: urls[name], otherMembers: urls, token: "t", indexBump: bump)
         return try restore.run(source, into: scratch(path)).identity.cluster
     }

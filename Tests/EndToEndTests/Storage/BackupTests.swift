@@ -249,8 +249,9 @@ struct BackupTests {
     func stalledDownloadIsAbortedAndWritesContinue() throws {
         let testDir = try TestDirectory()
         let limits = ["TRANSFER_GROWTH", "READER_WARNING", "TREE_CHECKPOINT"].map { ("ETCLITE_\($0)_BYTES", "\(4 << 20)") }
-        let server = try Server(
-            testDir("data"), flags: ["--v2-max-events", "1"], environment: Dictionary(uniqueKeysWithValues: limits))
+        // With so low a limit, the short reads of a base snapshot or a scrub would cause the warning too.
+        let flags = ["--v2-max-events=1", "--history-retention=0", "--scrub-interval=0"]
+        let server = try Server(testDir("data"), flags: flags, environment: Dictionary(uniqueKeysWithValues: limits))
         let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
         for number in 0..<20 { #expect(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }
         let socket = try Socket(connectingTo: server.port, timeoutSeconds: 60)
