@@ -6,13 +6,13 @@ typealias MemoryStore = MVCCStore<MemoryMVCCTable>
 func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
 extension KeyRange {
-    init(_ key: String, to end: String? = nil) { self.init(key: bytes(key), rangeEnd: bytes(end ?? "")) }
+    init(_ key: String, to end: String? = nil) { self.init(key: Array(key.utf8), rangeEnd: Array((end ?? "").utf8)) }
 
     /// The range of all keys with this prefix.
     init(prefix: String) {
-        var end = bytes(prefix)
+        var end = Array(prefix.utf8)
         end[end.count - 1] += 1
-        self.init(bytes(prefix), .before(end))
+        self.init(Array(prefix.utf8), .before(end))
     }
 }
 
