@@ -45,7 +45,12 @@ struct BackupDownload {
             guard head.status == 200 else {
                 var reason: [UInt8] = []
                 for try await chunk in body where reason.count < 4096 { reason += chunk }
-                let advice = head.status == 401 ? "; give a root's name and password with --user or ETCDCTL_USER" : ""
+                let advice =
+                    switch head.status {
+                    case 401: "; give a root's name and password with --user or ETCDCTL_USER"
+                    case 404: "; if this server is etcd, use etclitectl snapshot save"
+                    default: ""
+                    }
                 throw StorageError.failed(
                     "\(url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
                 )

@@ -36,6 +36,8 @@ package struct LogListing: Sendable {
     /// A log entry with its decoded kind and operation, and its outcome.
     package struct Line: Sendable {
         package let entry: LogEntry
+        package var user: [UInt8]? { Requester(entry.payload.client).user }
+        package var address: [UInt8] { Requester(entry.payload.client).address }
         /// `empty`, `v2`, `membership`, `v2Auth`, `v3` or `v3Auth`; `kind 7` for an unknown kind.
         package let kind: String
         /// `set`, `addMember`, …; empty for an empty entry, `operation 9` for an unknown one.

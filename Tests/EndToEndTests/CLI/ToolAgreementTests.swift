@@ -55,6 +55,14 @@ struct ToolAgreementTests {
         #expect(try run("etcliteutl get live /neither").termination == .exit(1))
     }
 
+    @Test mutating func deletedV3KeyDoesNotReadAsItsV2Namesake() throws {
+        let server = try serveBothStores()
+        try #require(try run("etclitectl del /both").succeeded)
+        try server.stop()
+        let get = try run("etcliteutl get live /both --raw")
+        #expect(!get.succeeded && get.text.contains("key not found") && get.text.contains("add --v2"), "\(get.text)")
+    }
+
     @Test(arguments: [("clean", "directory"), ("backup.db", "backup"), ("archive", "timelines")])
     func verifyHasOneFormForEverySource(source: String, details: String) throws {
         let text = try files.run("etcliteutl verify \(source) -w json").text

@@ -70,6 +70,15 @@ struct RestartTests {
         let testDir = try TestDirectory()
         // The scrub and a base snapshot read everything, but in the background.
         let server = try Server(testDir("data"), flags: ["--scrub-interval", "0", "--history-retention", "0"])
+        func bytesRead() throws -> Int {
+            // The first line is "rchar: BYTES".
+            let counters = try Run("cat", ["/proc/\(server.child.pid)/io"]).text.split(whereSeparator: \.isWhitespace)
+            return try #require(counters.dropFirst().first.flatMap { Int($0) })
+        }
+        // Every start reads a few megabytes, such as the log's preallocated WAL.
+        try server.stop()
+        try server.restart()
+        let fixedBytes = try bytesRead()
         let value = String(repeating: "v", count: 4000)
         for batch in 0..<50 {
             let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("\(batch)/\($0)"), "value": value]] }
@@ -78,10 +87,7 @@ struct RestartTests {
         try server.stop()
         try server.restart()
         #expect(try V3JSONClient(port: server.port).call("kv/range", ["key": V3JSONClient.base64("7/7")])?["kvs"] != nil)
-        // The first line is "rchar: BYTES".
-        let counters = try Run("cat", ["/proc/\(server.child.pid)/io"]).text.split(whereSeparator: \.isWhitespace)
-        let bytesRead = try #require(counters.dropFirst().first.flatMap { Int($0) })
-        #expect(bytesRead < Files.size(server.directory + "/member/tree.db") / 4)
+        #expect(try bytesRead() - fixedBytes < Files.size(server.directory + "/member/tree.db") / 20)
     }
 
     @Test("The watch history survives a kill, and earlier indexes are never reused")

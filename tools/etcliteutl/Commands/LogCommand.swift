@@ -119,7 +119,8 @@ extension LogListing.Line {
         let payload = entry.payload
         var json: JSONValue = [
             "index": entry.index.value, "term": entry.term.value, "time": TimeText.json(payload.time),
-            "client": JSONValue.string(payload.client), "request": payload.request, "kind": kind, "operation": operation,
+            "user": user.map(JSONBytes.init), "client": JSONValue.string(address),
+            "request": payload.request, "kind": kind, "operation": operation,
             "knownCommitted": isKnownCommitted, "outcome": outcomeName, "key": JSONBytes(payload.path),
         ]
         json = json.adding(.contents(value))

@@ -159,8 +159,8 @@ struct RestoreCommand: ParsableCommand {
         for notice in plan.notices { Output.note(notice) }
         if !member.otherMembers.isEmpty {
             Output.note(
-                "a relative time, or the end of an archive that grows, is another state in each run, and such members reject "
-                    + "each other. Restore the other members with: \(preview.flagsForOtherMembers)")
+                "members that are restored to different moments reject each other. "
+                    + "Restore the other members with: \(preview.flagsForOtherMembers)")
         }
         guard let builder else {
             return common.json ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")

@@ -5,7 +5,10 @@ import TLS
 
 /// The options that reach a server, with etcdctl's names and environment variables.
 struct ConnectionOptions: ParsableArguments {
-    @Option(help: ArgumentHelp("Comma-separated members. Defaults to ETCDCTL_ENDPOINTS or 127.0.0.1:2379.", valueName: "urls"))
+    @Option(
+        help: ArgumentHelp(
+            "The members, separated by commas; only one for a backup. Defaults to ETCDCTL_ENDPOINTS or 127.0.0.1:2379.",
+            valueName: "urls"))
     var endpoints: String?
 
     @Option(help: ArgumentHelp("The CAs that verify the server. Defaults to ETCDCTL_CACERT.", valueName: "file"))
@@ -17,7 +20,9 @@ struct ConnectionOptions: ParsableArguments {
     @Option(help: ArgumentHelp("The key of the client certificate. Defaults to ETCDCTL_KEY.", valueName: "file"))
     var key: String?
 
-    @Flag(name: .customLong("insecure-skip-tls-verify"), help: "Accept any server certificate.")
+    @Flag(
+        name: .customLong("insecure-skip-tls-verify"),
+        help: "Accept any server certificate. Defaults to ETCDCTL_INSECURE_SKIP_TLS_VERIFY.")
     var trustsAnyServer = false
 
     @Option(help: "NAME or NAME:PASSWORD. Defaults to ETCDCTL_USER.")

@@ -76,7 +76,11 @@ package struct FileSource {
         let matchesV2 = matches(.v2)
         if matchesV2 == false { return .v3 }
         let matchesV3 = matches(.v3)
-        if matchesV3 == false || matchesV3 == nil && matchesV2 == true { return .v2 }
+        if matchesV3 == false { return .v2 }
+        if matchesV3 == nil, matchesV2 == true {
+            note("these are the v2 keys; the v3 keys cannot be read: add --v3 for the reason")
+            return .v2
+        }
         if matchesV2 == true { note("these are the v3 keys; there are also matching v2 keys: add --v2") }
         return .v3
     }
@@ -89,7 +93,8 @@ extension StoreView {
             if try hasKeys(keys, at: index(at: moment, in: keys.space)) { return true }
             // A revision is another moment in each store, so the keys of that moment alone must not decide.
             if case .revision = moment { return mentions(keys) }
-            return false
+            // A deleted v3 key must not read as the v2 key of the same name.
+            return keys.space == .v3 && mentions(keys)
         } catch .notYet {
             return mentions(keys)
         } catch {

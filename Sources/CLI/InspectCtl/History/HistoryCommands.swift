@@ -74,7 +74,7 @@ enum HistoryCommands {
         }
         let members: [JSONValue] = client.members.map { member in
             [
-                "member": GoFormat.hex(member.status.origin.member), "endpoint": member.endpoint.text,
+                "id": GoFormat.hex(member.status.origin.member), "endpoint": member.endpoint.text,
                 "recording": member.status.isRecording, "windows": member.windows, "allowedBytes": member.status.allowedBytes,
                 "limitedBySize": member.status.isLimitedBySize, "baseNeededBytes": member.status.bytesNeededForBase,
             ]

@@ -90,7 +90,9 @@ package struct KeyQuery {
         let history = try await openHistory(from: from, to: to)
         let start = try await history.index(since: from)
         // Unlike `now`, this fails if corruption hides the latest changes.
-        let end = try await history.position(at: to ?? .latest).index
+        let last = try await history.position(at: to ?? .latest).index
+        // That answer may come from a member that lags.
+        let end = to == nil ? max(last, history.now.index) : last
         guard start <= end else { throw StorageError.rejected("--from is later than --to; exchange them") }
         var isEmpty = true
         let keys = name.keys(in: history.space)
@@ -111,7 +113,7 @@ package struct KeyQuery {
         switch source {
         case .files(let files):
             try files.read(name, at: moment) { view, keys, index in
-                print(try view.usage(of: keys, at: index, emptyUsage(of: keys), progress: files.progress))
+                print(try view.usage(of: keys, at: index, emptyUsage(of: keys), progress: files.progress), of: keys.space)
             }
         case .cluster(let invocation):
             guard moment == nil else {
@@ -130,13 +132,13 @@ package struct KeyQuery {
                 request.cursor = part.next
                 isFiltered = isFiltered || part.isFiltered
             } while request.cursor != nil
-            print(usage.report)
+            print(usage.report, of: keys.space)
             noteFiltering(isFiltered)
         }
     }
 
-    private func print(_ report: UsageReport) {
-        line(isJSON ? report.json.line : report.text)
+    private func print(_ report: UsageReport, of space: KeySpace) {
+        line(isJSON ? report.json.adding(["api": space.name]).line : report.text)
         if report.total.keys == 0 { noteEmptyResult("No keys.") }
     }
 
