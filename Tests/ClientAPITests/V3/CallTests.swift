@@ -112,9 +112,9 @@ struct CallTests {
         #expect(responses.map(\.watchID) == [4, -1, 4, 4])
         #expect(responses.map(\.created) == [true, true, false, true])
         #expect(responses.map(\.canceled) == [false, true, true, false])
-        #expect(services.context.budget.usedBytes > 0)
+        #expect(services.context.budget.usedBytes > 384)
         call.receive(cancel.encoded)
-        #expect(services.context.budget.usedBytes == 0)
+        #expect(services.context.budget.usedBytes == 384, "one slot of the stream's tables stays charged")
     }
 
     @Test func watchBeyondItsShareIsCancelledAlone() throws {
