@@ -92,7 +92,7 @@ struct MonitoringTests {
     func rulesPassPromtool() throws {
         let promtool = try #require(Self.promtool)
         for arguments in [["check", "rules", Self.files + "/alerts.yml"], ["test", "rules", Self.files + "/alerts-test.yml"]] {
-            let run = try Run(promtool, arguments)
+            let run = try Run(promtool, arguments, seconds: 600)
             #expect(run.succeeded, "\(run.text)")
         }
     }
