@@ -53,7 +53,8 @@ struct UncommittedTailTests {
         #expect(reported == tail)
         #expect(try value(in: scratch("backup")) == "committed")
         let export = try EtcdExport.run(source.path, to: scratch("export"))
-        #expect(export.revision == 3 && export.omittedTail == tail)
+        #expect(export.revision == 3 && export.notices.first == tail?.omissionNotice)
+        #expect(export.notices.contains { $0.contains("can lack writes") })
         #expect(try Restore.backUp(source.path, into: scratch("new")).notices.contains { $0.contains("2 entries") })
         #expect(try value(in: scratch("new")) == "committed")
     }

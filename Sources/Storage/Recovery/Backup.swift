@@ -9,8 +9,10 @@ package enum Backup {
     /// Copies the committed state of a data directory to a new file. A server may be running on the directory.
     ///
     /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
+    /// - Parameter warn: Called with each reason why the backup may lack acknowledged writes.
     package static func make(
-        of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in }
+        of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in },
+        warn: (String) -> Void = { _ in }
     ) throws(StorageError) -> CopyManifest {
         try requireNotDiverged(ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
@@ -18,7 +20,15 @@ package enum Backup {
             reader.unconfirmedTail == nil
             ? try BackupFile.make(of: reader, to: file, progress: progress)
             : try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
-        if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) { onOmittedTail(tail) }
+        if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) {
+            onOmittedTail(tail)
+            warn(tail.omissionNotice)
+        }
+        if manifest.configuration.voters.contains(where: { $0 != manifest.member }) {
+            warn(
+                "one member's files can lack writes that its cluster has acknowledged; if that is running, "
+                    + "use etcliteutl backup --endpoints")
+        }
         return manifest
     }
 

@@ -9,7 +9,7 @@ extension Restore {
         let builder = try DirectoryBuilder(path)
         let file = builder.scratch + "/backup.db"
         var notices: [String] = []
-        _ = try Backup.make(of: directory, to: file, progress: progress, onOmittedTail: { notices.append($0.omissionNotice) })
+        _ = try Backup.make(of: directory, to: file, progress: progress, warn: { notices.append($0) })
         progress?("creating \(path)", 0, nil)
         var report = try asNewMember(walDirectory).run(file, with: builder)
         report.notices += notices

@@ -13,8 +13,6 @@ package enum EtcdExport {
         package let backup: CopyManifest
         package let revision: Int64
         package let summary: SnapshotSummary
-        /// The entries of a data directory's log that the snapshot omits.
-        package let omittedTail: UncommittedTail?
         /// Warnings for the operator.
         package let notices: [String]
     }
@@ -28,10 +26,10 @@ package enum EtcdExport {
         let scratch = try ScratchDirectory(prefix: DataDirectory(path: path).path)
         defer { withExtendedLifetime(scratch) {} }
         let (backup, manifest): (String, CopyManifest)
-        var omittedTail: UncommittedTail?
+        var notices: [String] = []
         if FileOperations.isDirectory(source) {
             backup = scratch.path + "/backup.db"
-            manifest = try Backup.make(of: source, to: backup, progress: progress, onOmittedTail: { omittedTail = $0 })
+            manifest = try Backup.make(of: source, to: backup, progress: progress, warn: { notices.append($0) })
         } else {
             progress?("verifying the backup", 0, nil)
             (backup, manifest) = (source, try Backup.inspect(of: source))
@@ -41,9 +39,8 @@ package enum EtcdExport {
         try write(revisions, to: staged, progress)
         let summary = try SnapshotSummary(staged)
         try FileOperations.renameWithoutReplacing(staged, to: path)
-        let notices = try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
-        return Report(
-            backup: manifest, revision: revisions.latestRevision, summary: summary, omittedTail: omittedTail, notices: notices)
+        notices += try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
+        return Report(backup: manifest, revision: revisions.latestRevision, summary: summary, notices: notices)
     }
 
     /// Converts a verified backup into a snapshot without the trailing digest, for a server that is about to send it.

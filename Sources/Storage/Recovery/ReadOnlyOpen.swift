@@ -67,7 +67,7 @@ package enum ReadOnlyOpen {
     ///
     /// The copy would lack the votes and acknowledgements that the member sends after the directory was read.
     static func requireStopped(_ directory: DataDirectory) throws(StorageError) {
-        guard directory.mayBeInUse else { return }
+        guard directory.lockHolder != .unlocked else { return }
         throw .rejected(
             "a server is running on \(directory.path), and a copy with the same identity would lack the writes it acknowledges meanwhile; "
                 + "stop the server first, or make a backup instead")

@@ -75,7 +75,7 @@ private struct Source {
             return
         }
         let directory = try ReadOnlyOpen.directory(path)
-        if directory.mayBeInUse {
+        if directory.lockHolder != .unlocked {
             throw .rejected("a server is running on \(path), so its files keep changing; stop it, and run this command again")
         }
         let marker = CorruptionMarker(in: directory)

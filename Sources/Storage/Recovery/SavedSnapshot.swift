@@ -39,9 +39,7 @@ package struct SavedSnapshot {
         }
         let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         (self.path, self.scratch) = (scratch.path + "/backup.db", scratch)
-        var omitted: UncommittedTail?
-        _ = try Backup.make(of: directory.path, to: self.path, onOmittedTail: { omitted = $0 })
-        notices = omitted.map { [$0.omissionNotice] } ?? []
+        _ = try Backup.make(of: directory.path, to: self.path, warn: { notices.append($0) })
     }
 
     /// Warnings for the operator.

@@ -30,6 +30,37 @@ struct OfflineCommitTests {
         #expect(try leader.client().get("/k", "quorum=true").decodeBody().node?.value == "uncommitted")
     }
 
+    @Test(.enabled(if: PIDNamespace.isAvailable, "a PID namespace needs root"))
+    func backupFromAnotherContainerWaitsForTheLastWrite() throws {
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(["a", "b"], in: testDir)
+        try cluster.start()
+        let leader = try cluster.leader()
+        let tool = PIDNamespace.flags + [Program.offlineTool]
+        let verify = try Run("unshare", tool + ["verify", leader.directory])
+        #expect(verify.succeeded && verify.text.contains("a server is running"), "\(verify.text)")
+        for value in ["first", "second", "third"] {
+            try leader.client().put("/k", value)
+            let backup = try Run("unshare", tool + ["backup", leader.directory, testDir(value)])
+            #expect(try Program.etcliteutl("get", testDir(value), "/k").text == value + "\n", "\(backup.text)")
+        }
+    }
+
+    @Test func memberStartsWhileToolsTryItsLock() throws {
+        let testDir = try TestDirectory()
+        let directory = DataDirectory(path: testDir("data"))
+        try FileManager.default.createDirectory(atPath: directory.member, withIntermediateDirectories: true)
+        let tool = open(directory.lockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600)
+        try #require(flock(tool, LOCK_SH) == 0)
+        Thread.detachNewThread {
+            usleep(100_000)
+            close(tool)
+        }
+        try directory.lock()
+        defer { directory.unlock() }
+        #expect(directory.lockHolder == .process(Int(getpid())))
+    }
+
     /// Reproduces the state of a leader that has stored an entry and lost its followers.
     private func appendUncommittedWrite(to directory: String) throws {
         var command = Command(.set, TreePath("/k"))

@@ -58,11 +58,9 @@ struct BackupCommand: AsyncParsableCommand {
         }
         var omittedTail: UncommittedTail?
         let manifest = try Remedy.suggesting(for: paths[0]) {
-            try Backup.make(of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 })
-        }
-        if manifest.configuration.voters.contains(where: { $0 != manifest.member }) {
-            Output.note(
-                "one member's files can lack writes that its cluster has acknowledged; if that is running, use --endpoints")
+            try Backup.make(
+                of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 },
+                warn: Output.note)
         }
         return (manifest, omittedTail)
     }
@@ -72,7 +70,6 @@ struct BackupCommand: AsyncParsableCommand {
         let ((manifest, omittedTail), bytes) =
             file == StandardStreams.name
             ? try await StandardStreams.send(make) : (try await make(file), FileOperations.size(file) ?? 0)
-        if let omittedTail { Output.note(omittedTail.omissionNotice) }
         if common.json { return Output.print(json: manifest.json(file: file, bytes: bytes, omittedTail: omittedTail)) }
         Output.print(table: manifest.rows(file: file) + [("size", "\(bytes) bytes")])
     }

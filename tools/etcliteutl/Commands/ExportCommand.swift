@@ -24,7 +24,6 @@ struct ExportCommand: ParsableCommand {
     func run() throws {
         let report = try EtcdExport.run(source, to: file, progress: common.progressReporter())
         for notice in report.notices { Output.note(notice) }
-        if let tail = report.omittedTail { Output.note(tail.omissionNotice) }
         let summary = report.summary
         if common.json {
             return Output.print(

@@ -183,6 +183,11 @@ package final class DataDirectory {
         guard descriptor >= 0 else {
             throw .rejected("cannot write to member directory: open \(lockFile): \(FileOperations.errorText(errno))")
         }
+        // A tool that asks for the `lockHolder` must not make a start fail.
+        for _ in 0..<100 {
+            guard flock(descriptor, LOCK_EX | LOCK_NB) != 0, lockHolder == .unlocked else { break }
+            usleep(50_000)
+        }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
             let code = errno
             defer { close(descriptor) }
