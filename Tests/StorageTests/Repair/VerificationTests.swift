@@ -143,6 +143,14 @@ struct DataDirectoryTests {
         #expect(try #require(rejection(file + "/data")).contains(file))
     }
 
+    @Test func fullDiskWithoutBallastIsReportedAsFull() throws {
+        let files = DataDirectory(path: path)
+        try FileOperations.makeDirectories(files.member)
+        symlink("/dev/full", files.lockFile)
+        let error = #expect(throws: StorageError.self) { try files.lock() }
+        #expect(error?.writeStall == .diskFull)
+    }
+
     @Test("A directory that this user cannot write to is rejected", .enabled(if: geteuid() != 0, "root may write everywhere"))
     func unwritableDirectoryIsRejected() throws {
         try FileOperations.makeDirectories(path + "/member")

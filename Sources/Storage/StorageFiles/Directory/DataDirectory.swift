@@ -208,11 +208,15 @@ package final class DataDirectory {
         // crash for a clean shutdown.
         var written = pwrite(descriptor, text, text.count, 0)
         // After a clean shutdown the file is empty and needs a new block.
-        if written < text.count, BallastFile.release(in: self) { written = pwrite(descriptor, text, text.count, 0) }
+        if written < text.count {
+            _ = BallastFile.release(in: self)
+            written = pwrite(descriptor, text, text.count, 0)
+        }
         guard written == text.count, ftruncate(descriptor, off_t(text.count)) == 0 else {
             let code = written < 0 || written == text.count ? errno : ENOSPC
             close(descriptor)
-            throw .rejected("cannot write to member directory: \(lockFile): \(FileOperations.errorText(code))")
+            let reason = "cannot write to member directory: \(lockFile): \(FileOperations.errorText(code))"
+            throw code == ENOSPC || code == EDQUOT ? .diskFull(reason) : .rejected(reason)
         }
         lockDescriptor = descriptor
     }
