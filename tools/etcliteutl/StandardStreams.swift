@@ -60,7 +60,7 @@ enum StandardStreams {
             if count == 0 { return total }
             if count < 0, errno == EINTR { continue }
             guard count > 0 else { throw failure(operation) }
-            let code = Output.write(Array(buffer[..<count]), to: target)
+            let code = Descriptor.write(Array(buffer[..<count]), to: target)
             guard code == 0 else { throw failure(operation, code) }
             total += count
         }

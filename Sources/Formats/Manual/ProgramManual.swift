@@ -28,9 +28,9 @@ package struct ProgramManual: Sendable {
         package let name: String
         package let summary: String
         /// The operands as shown in the manual page.
-        package let operands: String
-        package let options: [Option]
-        package let commands: [Command]
+        package var operands: String
+        package var options: [Option]
+        package var commands: [Command]
         /// The possible operand values, if known.
         package let words: [String]
 
@@ -92,9 +92,7 @@ package struct ProgramManual: Sendable {
         self.sections = sections
         self.seeAlso = seeAlso
     }
-}
 
-extension ProgramManual {
     /// The `completion` command that every program offers.
     package static func completionCommand(_ summary: String = "print a shell completion script or the manual page") -> Command {
         Command("completion", summary, operands: "bash|zsh|fish|man", words: ["bash", "zsh", "fish", "man"])

@@ -21,32 +21,14 @@ enum Output {
     /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look complete.
     static func write(_ bytes: [UInt8]) {
         ProgressPrinter.pause()
-        let code = write(bytes, to: STDOUT_FILENO)
+        let code = Descriptor.write(bytes, to: STDOUT_FILENO)
         guard code != 0 else { return }
         standardError("etcliteutl: cannot write to standard output: \(String(cString: strerror(code)).lowercased())")
         exit(2)
     }
 
     /// Writes a line to standard error. Failures are ignored, because they cannot be reported anywhere.
-    static func standardError(_ text: String) { _ = write(line(text), to: STDERR_FILENO) }
-
-    /// Returns 0 on success, or `errno`.
-    static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { systemWrite(descriptor, $0.baseAddress, $0.count) }
-            if count > 0 {
-                rest = rest.dropFirst(count)
-            } else if errno == EAGAIN {
-                // Another process that shares the pipe or terminal made it non-blocking.
-                var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-                _ = poll(&ready, 1, -1)
-            } else if errno != EINTR {
-                return errno
-            }
-        }
-        return 0
-    }
+    static func standardError(_ text: String) { _ = Descriptor.write(line(text), to: STDERR_FILENO) }
 
     static func note(_ text: String) { standardError("note: " + text) }
 
@@ -54,9 +36,4 @@ enum Output {
 
     /// Prints aligned `name: value` lines.
     static func print(table rows: [(String, String)]) { print(ColumnLayout.text(rows.map { [$0 + ":", $1] }, separator: " ")) }
-}
-
-/// `write(2)`, under a name that `Output.write` does not shadow.
-private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
-    write(descriptor, bytes, count)
 }

@@ -1,5 +1,4 @@
 import OperatorText
-import Presentation
 import Recovery
 import StorageFiles
 

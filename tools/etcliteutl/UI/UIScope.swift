@@ -18,7 +18,7 @@ struct UIQuery {
         self.path = String(decoding: path, as: UTF8.self)
         for pair in target.dropFirst(path.count + 1).split(separator: UInt8(ascii: "&")) {
             let name = pair.prefix { $0 != UInt8(ascii: "=") }
-            parameters[String(decoding: name, as: UTF8.self)] = Self.decode(pair.dropFirst(name.count + 1))
+            parameters[String(decoding: name, as: UTF8.self)] = GoText.percentDecoded(pair.dropFirst(name.count + 1))
         }
     }
 
@@ -31,16 +31,6 @@ struct UIQuery {
     /// The form in which the page passes a key back.
     static func encode(_ key: [UInt8]) -> JSONValue {
         JSONValue(GoText.percentEncoded(key) { (0x61...0x7a).contains($0 | 0x20) || "0123456789/-_.:".utf8.contains($0) })
-    }
-
-    private static func decode(_ text: ArraySlice<UInt8>) -> [UInt8] {
-        var (rest, bytes) = (text, [UInt8]())
-        while let byte = rest.popFirst() {
-            let escaped = byte == UInt8(ascii: "%") ? Hex.decoded(rest.prefix(2))?.first : nil
-            bytes.append(escaped ?? byte)
-            if escaped != nil { rest.removeFirst(2) }
-        }
-        return bytes
     }
 }
 

@@ -1,6 +1,5 @@
 import GoCompat
 import OperatorText
-import Presentation
 import StorageFiles
 
 /// Resolves a command line to a command, parses its flags and runs it, or prints help.

@@ -13,7 +13,6 @@ package struct Flag: Sendable {
         case duration(default: Int64, text: String, allowsDays: Bool = false)
     }
 
-    /// The first name is the key in `ParsedFlags`.
     package let names: [String]
     package let kind: Kind
     package let usage: String
@@ -28,6 +27,9 @@ package struct Flag: Sendable {
     }
 
     package static let help = Flag("help", "h", kind: .bool, usage: "show help")
+
+    /// The first name, which is the key in `ParsedFlags`.
+    package var name: String { names.first ?? "" }
 
     package var isBool: Bool {
         switch kind {

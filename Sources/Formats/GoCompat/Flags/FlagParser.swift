@@ -5,7 +5,7 @@ package struct ParsedFlags: Sendable {
     package fileprivate(set) var lists: [String: [String]] = [:]
     package fileprivate(set) var ints: [String: Int64] = [:]
     package fileprivate(set) var durations: [String: Int64] = [:]
-    package fileprivate(set) var arguments: [String] = []
+    package internal(set) var arguments: [String] = []
     /// The flags that were set explicitly, by their first name.
     package fileprivate(set) var given: Set<String> = []
 
@@ -13,10 +13,46 @@ package struct ParsedFlags: Sendable {
 
     package func bool(_ name: String) -> Bool { bools[name] ?? false }
     package func string(_ name: String) -> String { strings[name] ?? "" }
+    /// Returns nil for an empty string.
+    package func optionalString(_ name: String) -> String? { string(name).isEmpty ? nil : string(name) }
     package func list(_ name: String) -> [String] { lists[name] ?? [] }
     package func int(_ name: String) -> Int64 { ints[name] ?? 0 }
     /// Returns the duration in nanoseconds.
     package func duration(_ name: String) -> Int64 { durations[name] ?? 0 }
+
+    package mutating func setDefault(of flag: Flag) {
+        switch flag.kind {
+        case .bool: bools[flag.name] = false
+        case .strings: lists[flag.name] = []
+        case .int: ints[flag.name] = 0
+        case .boolDefaultTrue: bools[flag.name] = true
+        case .string(let value): strings[flag.name] = value
+        case .number(let value): ints[flag.name] = value
+        case .duration(let nanoseconds, _, _): durations[flag.name] = nanoseconds
+        }
+    }
+
+    /// - Parameter typedName: The flag name as typed, for the error message.
+    package mutating func set(_ flag: Flag, as typedName: String, to text: String) throws(FlagError) {
+        func invalid(_ reason: String) -> FlagError {
+            FlagError.invalid(text, for: typedName, isBool: flag.isBool, reason: reason)
+        }
+        given.insert(flag.name)
+        switch flag.kind {
+        case .bool, .boolDefaultTrue:
+            guard let value = GoLiteral.bool(text) else { throw invalid("parse error") }
+            bools[flag.name] = value
+        case .string: strings[flag.name] = text
+        case .strings: lists[flag.name, default: []].append(text)
+        case .int, .number:
+            let result = GoLiteral.integer(text, as: Int64.self)
+            if let reason = result.flagError { throw invalid(reason) }
+            ints[flag.name] = result.number
+        case .duration(_, _, let allowsDays):
+            guard let value = GoLiteral.duration(text, allowsDays: allowsDays) else { throw invalid("parse error") }
+            durations[flag.name] = value
+        }
+    }
 }
 
 /// Parses flags as Go's `flag` package does: one or two dashes, and `=` or a space before the value. Parsing stops at the first
@@ -83,45 +119,5 @@ package struct FlagParser: Sendable {
     private func isSelfContained(_ word: String) -> Bool {
         let word = FlagScanner.Word(word)
         return word.attached != nil || flags.contains { $0.isBool && $0.names.contains(word.name) }
-    }
-}
-
-extension ParsedFlags {
-    package mutating func setOperands(_ words: [String]) { arguments = words }
-
-    package mutating func setDefault(of flag: Flag) {
-        guard let name = flag.names.first else { return }
-        switch flag.kind {
-        case .bool: bools[name] = false
-        case .boolDefaultTrue: bools[name] = true
-        case .string(let value): strings[name] = value
-        case .strings: lists[name] = []
-        case .int: ints[name] = 0
-        case .number(let value): ints[name] = value
-        case .duration(let nanoseconds, _, _): durations[name] = nanoseconds
-        }
-    }
-
-    /// - Parameter typedName: The flag name as typed, for the error message.
-    package mutating func set(_ flag: Flag, as typedName: String, to text: String) throws(FlagError) {
-        guard let name = flag.names.first else { return }
-        func invalid(_ reason: String) -> FlagError {
-            FlagError.invalid(text, for: typedName, isBool: flag.isBool, reason: reason)
-        }
-        given.insert(name)
-        switch flag.kind {
-        case .bool, .boolDefaultTrue:
-            guard let value = GoLiteral.bool(text) else { throw invalid("parse error") }
-            bools[name] = value
-        case .string: strings[name] = text
-        case .strings: lists[name, default: []].append(text)
-        case .int, .number:
-            let result = GoLiteral.integer(text, as: Int64.self)
-            if let reason = result.flagError { throw invalid(reason) }
-            ints[name] = result.number
-        case .duration(_, _, let allowsDays):
-            guard let value = GoLiteral.duration(text, allowsDays: allowsDays) else { throw invalid("parse error") }
-            durations[name] = value
-        }
     }
 }

@@ -14,52 +14,40 @@ package struct LongFlagParser: Sendable {
     package init(flags: [Flag]) { self.flags = flags }
 
     package func parse(_ words: [String]) throws(FlagError) -> ParsedWords {
-        var parsed = ParsedWords()
-        for flag in flags { parsed.flags.setDefault(of: flag) }
-        var position = 0
-        while position < words.count {
-            let word = words[position]
-            position += 1
+        var parsed = ParsedWords(flags: FlagParser(flags: flags).defaults)
+        var rest = words[...]
+        while let word = rest.popFirst() {
             if word == "--" {
                 parsed.operandsBeforeDashes = parsed.operandPositions.count
-                parsed.operandPositions += Array(position..<words.count)
+                parsed.operandPositions += rest.indices
                 break
-            }
-            guard word.hasPrefix("-"), word.utf8.count > 1 else {
-                parsed.operandPositions.append(position - 1)
-                continue
-            }
-            if word.hasPrefix("--") {
-                try parseLongFlag(word, words, &position, &parsed.flags)
+            } else if word.hasPrefix("--") {
+                try parseLongFlag(word, &rest, &parsed.flags)
+            } else if word.hasPrefix("-"), word.utf8.count > 1 {
+                try parseShorthands(word, &rest, &parsed.flags)
             } else {
-                try parseShorthands(word, words, &position, &parsed.flags)
+                parsed.operandPositions.append(rest.startIndex - 1)
             }
         }
-        parsed.flags.setOperands(parsed.operandPositions.map { words[$0] })
+        parsed.flags.arguments = parsed.operandPositions.map { words[$0] }
         return parsed
     }
 
-    private func parseLongFlag(_ word: String, _ words: [String], _ position: inout Int, _ parsed: inout ParsedFlags)
-        throws(FlagError)
-    {
+    private func parseLongFlag(_ word: String, _ rest: inout ArraySlice<String>, _ parsed: inout ParsedFlags) throws(FlagError) {
         let body = word.dropFirst(2)
         guard !body.hasPrefix("-"), !body.hasPrefix("=") else { throw FlagError(text: "bad flag syntax: \(word)") }
         let name = body.prefix { $0 != "=" }
-        guard let flag = flags.first(where: { $0.names.first == String(name) }) else {
+        guard let flag = flags.first(where: { $0.name == name }) else {
             throw FlagError(text: "unknown flag: --\(name)")
         }
-        var value = body.count > name.count ? String(body.dropFirst(name.count + 1)) : nil
-        if value == nil, flag.isBool { value = "true" }
-        if value == nil, position < words.count {
-            value = words[position]
-            position += 1
+        if body.count > name.count { return try set(flag, to: String(body.dropFirst(name.count + 1)), &parsed) }
+        guard let value = flag.isBool ? "true" : rest.popFirst() else {
+            throw FlagError(text: "flag needs an argument: --\(name)")
         }
-        guard let value else { throw FlagError(text: "flag needs an argument: --\(name)") }
         try set(flag, to: value, &parsed)
     }
 
-    private func parseShorthands(_ word: String, _ words: [String], _ position: inout Int, _ parsed: inout ParsedFlags)
-        throws(FlagError)
+    private func parseShorthands(_ word: String, _ rest: inout ArraySlice<String>, _ parsed: inout ParsedFlags) throws(FlagError)
     {
         var letters = word.dropFirst()
         while let letter = letters.popFirst() {
@@ -67,16 +55,13 @@ package struct LongFlagParser: Sendable {
                 throw FlagError(text: "unknown shorthand flag: '\(letter)' in \(word)")
             }
             if letters.hasPrefix("=") {
-                try set(flag, to: String(letters.dropFirst()), &parsed)
-                return
-            }
-            if flag.isBool {
+                return try set(flag, to: String(letters.dropFirst()), &parsed)
+            } else if flag.isBool {
                 try set(flag, to: "true", &parsed)
             } else if !letters.isEmpty {
                 return try set(flag, to: String(letters), &parsed)
-            } else if position < words.count {
-                position += 1
-                return try set(flag, to: words[position - 1], &parsed)
+            } else if let value = rest.popFirst() {
+                return try set(flag, to: value, &parsed)
             } else {
                 throw FlagError(text: "flag needs an argument: '\(letter)' in \(word)")
             }
@@ -84,11 +69,10 @@ package struct LongFlagParser: Sendable {
     }
 
     private func set(_ flag: Flag, to text: String, _ parsed: inout ParsedFlags) throws(FlagError) {
-        guard let name = flag.names.first else { return }
         do throws(FlagError) {
-            try parsed.set(flag, as: name, to: text)
+            try parsed.set(flag, as: flag.name, to: text)
         } catch {
-            let shown = (flag.names.dropFirst().map { "-" + $0 } + ["--" + name]).joined(separator: ", ")
+            let shown = (flag.names.dropFirst().map { "-" + $0 } + ["--" + flag.name]).joined(separator: ", ")
             let function =
                 switch flag.kind {
                 case .bool, .boolDefaultTrue: "strconv.ParseBool: parsing \"\(text)\": invalid syntax"

@@ -48,11 +48,7 @@ package enum CheckedJSON {
         func skip(oneOf characters: String) -> Bool {
             rest.first.map(characters.utf8.contains) == true && rest.popFirst() != nil
         }
-        func skipDigits() -> Int {
-            let count = rest.prefix(while: \.isDigit).count
-            rest.removeFirst(count)
-            return count
-        }
+        func skipDigits() -> Int { rest.removePrefix(while: \.isDigit).count }
         _ = skip(oneOf: "-")
         guard token.count <= maxNumberBytes, skip(oneOf: "0") || skipDigits() > 0 else { return nil }
         if skip(oneOf: "."), skipDigits() == 0 { return nil }

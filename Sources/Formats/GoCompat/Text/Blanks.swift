@@ -1,8 +1,7 @@
 /// Whitespace trimming and list splitting for flag values.
 package enum Blanks {
     package static func trimmed(_ text: some StringProtocol) -> String {
-        let isBlank = { (character: Character) in character.isWhitespace }
-        let head = text.drop(while: isBlank)
+        let head = text.drop(while: \.isWhitespace)
         guard let last = head.lastIndex(where: { !$0.isWhitespace }) else { return "" }
         return String(head[...last])
     }

@@ -30,6 +30,18 @@ package enum GoText {
         return String(decoding: text, as: UTF8.self)
     }
 
+    /// Decodes each `%XX`. Any other percent sign stays as it is.
+    package static func percentDecoded(_ text: some Collection<UInt8>) -> [UInt8] {
+        var rest = text[...]
+        var bytes: [UInt8] = []
+        while let byte = rest.popFirst() {
+            let escaped = byte == UInt8(ascii: "%") ? Hex.decoded(rest.prefix(2))?.first : nil
+            bytes.append(escaped ?? byte)
+            if escaped != nil { rest.removeFirst(2) }
+        }
+        return bytes
+    }
+
     /// Like Go's `path.Clean`, but the result is absolute and keeps a trailing slash. `..` never goes above the root.
     package static func cleaned(path: [UInt8]) -> [UInt8] {
         let slash = UInt8(ascii: "/")

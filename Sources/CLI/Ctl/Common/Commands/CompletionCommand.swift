@@ -15,13 +15,14 @@ enum CompletionCommand {
     }
 
     private static func manual(extra: [Command]) -> ProgramManual {
-        ProgramManual(
+        let v2Names = GlobalOptions.flags.map(\.name)
+        return ProgramManual(
             name: "etclitectl", aliases: ["etcdctl"], summary: "a command line client for etclite and etcd",
             version: HelpText.version, chapter: 1,
             synopsis: ["etclitectl [global options] command [command options] [arguments...]"],
             options: [
                 ("Global options", (GlobalOptions.flags + CommandLineRunner.programFlags).map(describe)),
-                ("Global options of API 3", V3.Options.flags.filter { !isV2GlobalFlag($0) }.map(describe)),
+                ("Global options of API 3", V3.Options.flags.filter { !v2Names.contains($0.name) }.map(describe)),
             ],
             commands: merged(
                 CommandTable.commands.map(describe), (V3.CommandTable.commands + extra).filter(\.isSupported).map(describe)),
@@ -47,40 +48,33 @@ enum CompletionCommand {
             ], seeAlso: ["etclite (8)", "etcliteutl (1)"])
     }
 
-    private static func isV2GlobalFlag(_ flag: Flag) -> Bool {
-        GlobalOptions.flags.contains { $0.names.first == flag.names.first }
-    }
-
     /// Merges two command lists. A command that exists in both appears once, with the union of its options.
     private static func merged(_ primary: [ProgramManual.Command], _ secondary: [ProgramManual.Command]) -> [ProgramManual
         .Command]
     {
-        let both = primary.map { command in
-            guard let counterpart = secondary.first(where: { $0.name == command.name }) else { return command }
-            let extraOptions = counterpart.options.filter { option in
-                !command.options.contains { $0.names.first == option.names.first }
+        var commands = primary
+        for other in secondary {
+            guard let index = primary.firstIndex(where: { $0.name == other.name }) else {
+                commands.append(other)
+                continue
             }
-            let operands =
-                counterpart.operands.isEmpty || counterpart.operands == command.operands
-                ? command.operands : "\(command.operands) | \(counterpart.operands)"
-            return ProgramManual.Command(
-                command.name, command.summary, operands: command.operands.isEmpty ? counterpart.operands : operands,
-                options: command.options + extraOptions,
-                commands: merged(command.commands, counterpart.commands), words: command.words)
+            let own = primary[index]
+            let forms = own.operands == other.operands ? [own.operands] : [own.operands, other.operands]
+            commands[index].operands = forms.filter { !$0.isEmpty }.joined(separator: " | ")
+            commands[index].options += other.options.filter { !own.options.map(\.names.first).contains($0.names.first) }
+            commands[index].commands = merged(own.commands, other.commands)
         }
-        return both + secondary.filter { command in !primary.contains { $0.name == command.name } }
+        return commands
     }
 
     static func describe(_ flag: Flag) -> ProgramManual.Option {
-        let isFile = ["file", "snap", "cert", "key", "cacert", "source", "plan"].contains {
-            flag.names.first?.hasSuffix($0) == true
-        }
+        let isFile = ["file", "snap", "cert", "key", "cacert", "source", "plan"].contains(where: flag.name.hasSuffix)
         let value: ProgramManual.Option.Value =
             switch flag.kind {
             case .bool, .boolDefaultTrue: .none
-            case .string where flag.names.first == "write-out": .words(["fields", "json", "protobuf", "simple", "table"])
-            case .string where flag.names.first == "output": .words(["simple", "extended", "json"])
-            case .string where flag.names.first?.hasSuffix("-dir") == true: .directory
+            case .string where flag.name == "write-out": .words(["fields", "json", "protobuf", "simple", "table"])
+            case .string where flag.name == "output": .words(["simple", "extended", "json"])
+            case .string where flag.name.hasSuffix("-dir"): .directory
             case .string: isFile ? .file : .any
             case .strings, .int, .number, .duration: .any
             }

@@ -5,6 +5,11 @@ package struct CommandError: Error, Equatable {
     static let noSuchCommand: Int32 = 3
     static let serverError: Int32 = 4
     static let clusterNotHealthy: Int32 = 5
+    /// The exit statuses of API 3 that differ from those of API 2.
+    package static let badFeature: Int32 = 4
+    static let invalidInput: Int32 = 3
+    static let interrupted: Int32 = 5
+    package static let badUsage: Int32 = 128
 
     package let text: String
     let status: Int32
@@ -30,4 +35,9 @@ package struct CommandError: Error, Equatable {
     init(_ failure: any Error, status: Int32 = serverError) {
         self.init(text: "Error:  \(failure)\n" + ((failure as? ClusterError)?.detail.map { $0 + "\n" } ?? ""), status: status)
     }
+
+    /// The v3 format: `Error:` and one space.
+    package init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
+
+    init(usage text: String) { self.init(v3: text, status: Self.badUsage) }
 }

@@ -1,7 +1,6 @@
 import Glibc
 import GoCompat
 import OperatorText
-import Presentation
 import Recovery
 
 /// The standard streams of a command. Tests substitute closures that collect the output.
@@ -20,6 +19,8 @@ package struct Console: Sendable {
     /// and does not read past the line.
     var readInputLine: @Sendable () -> [UInt8] = { [] }
 
+    /// Writes raw bytes to stdout.
+    func write(_ bytes: [UInt8]) { if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) } }
     package func line(_ text: String) { out(text + "\n") }
     /// For a line with names that a client has chosen.
     func safeLine(_ text: String) { line(SafeText.printable(text)) }
@@ -32,6 +33,13 @@ package struct Console: Sendable {
     func readCompleteLine() -> [UInt8]? {
         let line = readInputLine()
         return line.last == UInt8(ascii: "\n") ? line.dropLast() : nil
+    }
+
+    /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
+    package func confirms(_ question: String) -> Bool {
+        err(question + " [y/N] ")
+        let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
+        return answer == "y" || answer == "yes"
     }
 
     /// The process's own streams. Output is unbuffered, so that a reader sees each watch event immediately and a signal loses
@@ -60,24 +68,13 @@ package struct Console: Sendable {
 
     /// Returns 0 on success, or `errno`.
     private static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let written = rest.withUnsafeBytes { systemWrite(descriptor, $0.baseAddress, $0.count) }
-            if written > 0 {
-                rest = rest.dropFirst(written)
-            } else if errno == EPIPE {
-                // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
-                signal(SIGPIPE, SIG_DFL)
-                raise(SIGPIPE)
-            } else if errno == EAGAIN {
-                // Another process that shares the pipe or terminal made it non-blocking.
-                var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-                _ = poll(&ready, 1, -1)
-            } else if errno != EINTR {
-                return errno
-            }
+        let code = Descriptor.write(bytes, to: descriptor)
+        if code == EPIPE {
+            // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
+            signal(SIGPIPE, SIG_DFL)
+            raise(SIGPIPE)
         }
-        return 0
+        return code
     }
 
     private static func readAll() -> [UInt8] {
@@ -122,19 +119,5 @@ package struct Console: Sendable {
             write("\n", to: STDOUT_FILENO)
         }
         return readLine(strippingNewline: true)
-    }
-}
-
-/// `write(2)`, under a name that `Console.write` does not shadow.
-private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
-    write(descriptor, bytes, count)
-}
-
-extension Console {
-    /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
-    package func confirms(_ question: String) -> Bool {
-        err(question + " [y/N] ")
-        let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
-        return answer == "y" || answer == "yes"
     }
 }

@@ -17,17 +17,13 @@ struct OutputStyle: Sendable {
 
     static let plain = OutputStyle(isTerminal: false, isColoured: false)
 
-    init(isTerminal: Bool, isColoured: Bool) {
-        self.isTerminal = isTerminal
-        self.isColoured = isColoured
-    }
+    func paint(_ text: String, _ colour: Colour) -> String { isColoured ? "\u{1b}[\(colour.rawValue)m\(text)\u{1b}[0m" : text }
+}
 
+extension OutputStyle {
     /// Disables colours if NO_COLOR is set (no-color.org) or TERM is unset or `dumb`.
     init(of descriptor: Int32, environment: [String: String]) {
         isTerminal = isatty(descriptor) == 1
         isColoured = isTerminal && environment["NO_COLOR"] ?? "" == "" && environment["TERM"] ?? "dumb" != "dumb"
     }
-
-    func paint(_ text: String, _ colour: Colour) -> String { isColoured ? "\u{1b}[\(colour.rawValue)m\(text)\u{1b}[0m" : text }
-
 }

@@ -1,7 +1,6 @@
 import GoCompat
 import HTTPTransport
 import OperatorText
-import Presentation
 
 /// Helpers for the `user`, `role` and `auth` commands, whose failed requests exit with status 1.
 extension Invocation {

@@ -7,7 +7,7 @@ enum BackupCommand {
     @Sendable static func run(_ invocation: Invocation) async throws {
         let flags = invocation.flags
         // `--wal-dir` is not needed, because the data directory records where its log is.
-        let walDirectory = flags.string("backup-wal-dir").isEmpty ? nil : flags.string("backup-wal-dir")
+        let walDirectory = flags.optionalString("backup-wal-dir")
         let (source, target) = (flags.string("data-dir"), flags.string("backup-dir"))
         guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }
         let report: Restore.Report

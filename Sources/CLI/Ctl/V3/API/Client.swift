@@ -1,6 +1,7 @@
 import EtcdClient
 import EtcdProto
 import GRPCTransport
+import GoCompat
 import HTTPTransport
 import SwiftProtobuf
 
@@ -121,21 +122,12 @@ extension V3 {
             } catch is V3Client.InvalidResponse {
                 throw CallError.invalidResponse("\(endpoint.text) did not return a valid v3 API response")
             } catch GRPCClient.Failure.status(let code, let message) {
-                throw CallError.rejected(code: code, message: Self.percentDecoded(message))
+                throw CallError.rejected(
+                    code: code, message: String(decoding: GoText.percentDecoded(message.utf8), as: UTF8.self))
             } catch let failure as GRPCClient.Failure {
                 throw CallError.invalidResponse(
                     "\(endpoint.text): \(failure); check the scheme and the port, and that any proxy forwards HTTP/2")
             }
-        }
-
-        private static func percentDecoded(_ text: String) -> String {
-            var (message, rest) = ([UInt8](), Array(text.utf8)[...])
-            while let byte = rest.popFirst() {
-                let escaped = byte == UInt8(ascii: "%") ? UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16) : nil
-                message.append(escaped ?? byte)
-                if escaped != nil { rest = rest.dropFirst(2) }
-            }
-            return String(decoding: message, as: UTF8.self)
         }
     }
 }

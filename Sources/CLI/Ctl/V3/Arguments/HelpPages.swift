@@ -65,9 +65,9 @@ extension V3 {
         }
 
         private static func flags(_ flags: [Flag]) -> String {
-            let rows = flags.sorted { ($0.names.first ?? "") < ($1.names.first ?? "") }.map { flag in
+            let rows = flags.sorted { $0.name < $1.name }.map { flag in
                 let letter = flag.names.count > 1 ? "  -\(flag.names[1]), " : "      "
-                return ("\(letter)--\(flag.names.first ?? "")\(value(of: flag))", flag.usage)
+                return ("\(letter)--\(flag.name)\(value(of: flag))", flag.usage)
             }
             return aligned(rows, indent: "")
         }

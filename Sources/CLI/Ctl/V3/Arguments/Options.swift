@@ -75,28 +75,26 @@ extension V3 {
         /// - Parameter parsed: The flags, which take precedence over environment variables.
         init(_ parsed: ParsedFlags, environment: [String: String], acceptsYAML: Bool = false) throws(CommandError) {
             var flags = parsed
-            for flag in Self.flags {
-                guard let name = flag.names.first, !parsed.given.contains(name) else { continue }
-                let variable = "ETCDCTL_" + name.uppercased().replacing("-", with: "_")
+            for flag in Self.flags where !parsed.given.contains(flag.name) {
+                let variable = "ETCDCTL_" + flag.name.uppercased().replacing("-", with: "_")
                 guard let value = environment[variable], !value.isEmpty else { continue }
                 do throws(FlagError) {
-                    try flags.set(flag, as: name, to: value)
+                    try flags.set(flag, as: flag.name, to: value)
                 } catch {
                     throw CommandError(v3: "invalid value \"\(value)\" for \(variable)")
                 }
             }
-            func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
             let list = flags.list("endpoints").flatMap { $0.split(separator: ",") }.map {
                 String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
             }
             endpoints = list.isEmpty ? [Self.defaultEndpoint] : list
             hasEndpoints = !list.isEmpty
-            token = text("auth-jwt-token")
+            token = flags.optionalString("auth-jwt-token")
             guard let release = EtcdRelease(version: flags.string("etcd-version")) else {
                 throw CommandError(usage: "--etcd-version must be 3.5, 3.6 or 3.7")
             }
             self.release = release
-            discoveryDomain = text("discovery-srv")
+            discoveryDomain = flags.optionalString("discovery-srv")
             discoveryName = flags.string("discovery-srv-name")
             isInsecureDiscoveryAllowed = flags.bool("insecure-discovery")
             let formatName = flags.string("write-out")
@@ -110,13 +108,14 @@ extension V3 {
             dialTimeout = flags.duration("dial-timeout") > 0 ? .nanoseconds(flags.duration("dial-timeout")) : commandTimeout
             hasCommandTimeout = flags.given.contains("command-timeout")
             isDebug = flags.bool("debug")
-            user = text("user")
-            password = text("password")
-            for name in ["cert", "key", "cacert"] where flags.given.contains(name) && text(name) == nil {
+            user = flags.optionalString("user")
+            password = flags.optionalString("password")
+            for name in ["cert", "key", "cacert"] where flags.given.contains(name) && flags.optionalString(name) == nil {
                 throw CommandError(usage: "empty string is passed to --\(name) option")
             }
             (tls, scheme) = try Self.tlsConfiguration(
-                certificate: text("cert"), key: text("key"), caFile: text("cacert"),
+                certificate: flags.optionalString("cert"), key: flags.optionalString("key"),
+                caFile: flags.optionalString("cacert"),
                 trustsAnyServer: flags.bool("insecure-skip-tls-verify"),
                 requiresTLS: !flags.bool("insecure-transport"))
         }

@@ -11,7 +11,7 @@ extension V3 {
 
         @Sendable static func run(_ invocation: Invocation) async throws {
             let flags = invocation.flags
-            func text(_ name: String) -> String? { flags.string(name).isEmpty ? nil : flags.string(name) }
+            let text = flags.optionalString
             guard invocation.arguments.count == 1 else { throw CommandError(usage: "make-mirror takes one destination argument") }
             guard !flags.bool("no-dest-prefix") || text("dest-prefix") == nil else {
                 throw CommandError(usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")

@@ -2,7 +2,6 @@ import EtcdProto
 import FoundationEssentials
 import GoCompat
 import OperatorText
-import Presentation
 import SwiftProtobuf
 
 /// The v3 `role` commands.

@@ -91,12 +91,8 @@ extension V3 {
             private func store(_ bytes: [UInt8]) throws {
                 if let backup { return try backup.append(bytes) }
                 guard let file else { return }
-                var rest = bytes[...]
-                while !rest.isEmpty {
-                    let written = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
-                    guard written >= 0 || errno == EINTR else { throw systemError(errno, "could not write \(path).part") }
-                    rest = rest.dropFirst(max(written, 0))
-                }
+                let code = Descriptor.write(bytes, to: file)
+                guard code == 0 else { throw systemError(code, "could not write \(path).part") }
             }
 
             private func systemError(_ code: Int32, _ text: String) -> CommandError {
@@ -169,10 +165,10 @@ extension V3 {
                 name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"),
                 indexBump: revisionBump)
             plan.marksCompacted = flags.bool("mark-compacted")
-            plan.walDirectory = flags.string("wal-dir").isEmpty ? nil : flags.string("wal-dir")
+            plan.walDirectory = flags.optionalString("wal-dir")
             plan.skipsDigest = flags.bool("skip-hash-check")
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
-            let directory = flags.string("data-dir").isEmpty ? name + ".etcd" : flags.string("data-dir")
+            let directory = flags.optionalString("data-dir") ?? name + ".etcd"
             let path = invocation.arguments[0]
             let builder = try DirectoryBuilder(directory)
             let snapshot = try SavedSnapshot(path, scratchParent: builder.scratch)

@@ -1,6 +1,5 @@
 import EtcdProto
 import OperatorText
-import Presentation
 import SwiftProtobuf
 
 /// The v3 `auth` commands.

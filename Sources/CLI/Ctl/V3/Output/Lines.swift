@@ -1,5 +1,4 @@
 import OperatorText
-import Presentation
 
 extension V3 {
     /// Command output, held as bytes because keys and values need not be valid UTF-8.

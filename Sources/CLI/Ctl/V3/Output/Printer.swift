@@ -70,21 +70,3 @@ extension V3 {
         }
     }
 }
-
-extension Console {
-    /// Writes raw bytes to stdout.
-    func write(_ bytes: [UInt8]) { if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) } }
-}
-
-extension CommandError {
-    /// The exit statuses of API 3 that differ from those of API 2.
-    package static let badFeature: Int32 = 4
-    static let invalidInput: Int32 = 3
-    static let interrupted: Int32 = 5
-    package static let badUsage: Int32 = 128
-
-    /// The v3 format: `Error:` and one space.
-    package init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
-
-    init(usage text: String) { self.init(v3: text, status: Self.badUsage) }
-}
