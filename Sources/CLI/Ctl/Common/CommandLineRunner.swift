@@ -50,23 +50,25 @@ struct CommandLineRunner: Sendable {
     private func dispatch(_ words: [String], help: HelpText) async throws {
         let globalFlags = GlobalOptions.flags + Self.programFlags
         let page = help.application(commands: commands + context.extraCommands, flags: globalFlags)
-        let global: ParsedFlags
-        do throws(FlagError) {
-            global = try FlagParser(flags: globalFlags).parse(words)
-        } catch {
-            throw incorrectUsage(error, separator: ".", page: page)
-        }
-        var rest = global.arguments[...]
+        let global = try showingUsage(page, after: ".") { try FlagParser(flags: globalFlags).parse(words) }
         if global.bool("help") { return context.console.out(page) }
         if global.bool("version") {
             return context.console.out("etcdctl version: \(HelpText.version)\nAPI version: 2\n")
         }
-        guard let name = rest.popFirst() else { return context.console.out(page) }
-        if name == "help" || name == "h" {
-            guard let topic = rest.first else { return context.console.out(page) }
-            return context.console.out(try self.page(of: command(topic, in: commands), path: topic, help: help))
+        try await run(oneOf: commands, prefix: "", words: global.arguments, page: page, global: global, help: help)
+    }
+
+    /// Runs the command that the first word names. Prints `page` if there is none.
+    private func run(
+        oneOf commands: [Command], prefix: String, words: [String], page: String, global: ParsedFlags, help: HelpText
+    ) async throws {
+        let isHelp = words.first == "help" || words.first == "h"
+        guard let name = words.dropFirst(isHelp ? 1 : 0).first else { return context.console.out(page) }
+        guard let command = commands.first(where: { $0.name == name }) else {
+            throw CommandError(lines: "No help topic for '\(name)'", status: CommandError.noSuchCommand)
         }
-        try await run(command(name, in: commands), path: name, words: Array(rest), global: global, help: help)
+        if isHelp { return context.console.out(help.command(prefix + name, command)) }
+        try await run(command, path: prefix + name, words: Array(words.dropFirst()), global: global, help: help)
     }
 
     /// The flags that print something and exit.
@@ -81,58 +83,34 @@ struct CommandLineRunner: Sendable {
     private func run(
         _ command: Command, path: String, words: [String], global: ParsedFlags, help: HelpText
     ) async throws {
-        let page = page(of: command, path: path, help: help)
+        let page = help.command(path, command)
         let parser = FlagParser(flags: command.flags + [Flag.help])
-        let flags: ParsedFlags
-        switch command.action {
-        case .group(let members):
-            do throws(FlagError) {
-                flags = try parser.parse(words)
-            } catch {
-                throw incorrectUsage(error, separator: ".", page: page)
-            }
-            guard !flags.bool("help"), let name = flags.arguments.first else { return context.console.out(page) }
-            let rest = Array(flags.arguments.dropFirst())
-            if name == "help" || name == "h" {
-                guard let topic = rest.first else { return context.console.out(page) }
-                let member = try self.command(topic, in: members)
-                return context.console.out(self.page(of: member, path: "\(path) \(topic)", help: help))
-            }
-            try await run(
-                self.command(name, in: members), path: "\(path) \(name)", words: rest, global: global, help: help)
-        case .unsupported, .v2, .v3:
-            do throws(FlagError) {
-                flags = try parser.parseAnywhere(words, operandsBeforeRest: command.operandsBeforeRest)
-            } catch {
-                throw incorrectUsage(error, separator: ":", page: page)
-            }
-            if flags.bool("help") { return context.console.out(page) }
-            guard case .v2(let body) = command.action else {
-                throw CommandError(lines: "\(help.program) \(path) is not supported by this version")
-            }
-            let options = try GlobalOptions(global, environment: context.environment)
-            try await body(Invocation(flags: flags, options: options, context: context.withTLS(options.tls)))
-        }
-    }
-
-    private func command(_ name: String, in commands: [Command]) throws(CommandError) -> Command {
-        guard let command = commands.first(where: { $0.name == name }) else {
-            throw CommandError(lines: "No help topic for '\(name)'", status: CommandError.noSuchCommand)
-        }
-        return command
-    }
-
-    private func page(of command: Command, path: String, help: HelpText) -> String {
         if case .group(let members) = command.action {
-            help.group(path, command, members: members)
-        } else {
-            help.command(path, command)
+            let flags = try showingUsage(page, after: ".") { try parser.parse(words) }
+            if flags.bool("help") { return context.console.out(page) }
+            return try await run(
+                oneOf: members, prefix: path + " ", words: flags.arguments, page: page, global: global, help: help)
         }
+        let flags = try showingUsage(page, after: ":") {
+            try parser.parseAnywhere(words, operandsBeforeRest: command.operandsBeforeRest)
+        }
+        if flags.bool("help") { return context.console.out(page) }
+        guard case .v2(let body) = command.action else {
+            throw CommandError(lines: "\(help.program) \(path) is not supported by this version")
+        }
+        let options = try GlobalOptions(global, environment: context.environment)
+        var context = context
+        context.http = context.http.with(options.tls)
+        try await body(Invocation(flags: flags, options: options, context: context))
     }
 
-    /// Prints the error and the help to stdout, and returns the error for stderr.
-    private func incorrectUsage(_ error: FlagError, separator: String, page: String) -> CommandError {
-        context.console.out("Incorrect Usage\(separator) \(error.text)\n\n\(page)")
-        return CommandError(lines: error.text)
+    /// If `parse` fails, prints the error and the help to stdout, and throws the error for stderr.
+    private func showingUsage(_ page: String, after separator: String, _ parse: () throws -> ParsedFlags) throws -> ParsedFlags {
+        do {
+            return try parse()
+        } catch let error as FlagError {
+            context.console.out("Incorrect Usage\(separator) \(error.text)\n\n\(page)")
+            throw CommandError(lines: error.text)
+        }
     }
 }

@@ -1,7 +1,6 @@
 import Discovery
 import HTTPTransport
 import NIOPosix
-import TLS
 
 /// The environment of a command. Tests substitute their own.
 struct ControlContext: Sendable {
@@ -11,7 +10,7 @@ struct ControlContext: Sendable {
     /// False if API 3 was chosen without `ETCDCTL_API`.
     var isAPIExplicit = true
     let console: Console
-    private(set) var http: HTTPClient
+    var http: HTTPClient
     /// After this is called, Ctrl-C exits with status 0.
     let exitOnInterrupt: @Sendable () -> Void
     /// Waits for SIGINT or SIGTERM. After this is called, those signals no longer terminate the process.
@@ -37,12 +36,5 @@ struct ControlContext: Sendable {
         } catch let error as ServiceDiscovery.ServiceDiscoveryError {
             throw CommandError(lines: errorPrefix + error.description)
         }
-    }
-
-    /// Returns a context whose HTTP client uses these trust roots and client certificate.
-    func withTLS(_ tls: TLSPolicy) -> ControlContext {
-        var context = self
-        context.http = http.with(tls)
-        return context
     }
 }

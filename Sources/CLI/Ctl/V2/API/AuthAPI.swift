@@ -1,6 +1,4 @@
 import FoundationEssentials
-import GoCompat
-import HTTPTransport
 
 /// A user, as returned by `/v2/auth/users`.
 struct UserRecord: Decodable, Sendable {
@@ -41,47 +39,14 @@ struct RoleChange: Encodable, Sendable {
 }
 
 extension ClusterRequest {
-    private static let root = "/v2/auth/"
+    /// A request about members, users or roles. `path` follows `/v2/`.
+    static func admin(_ method: String, _ path: String, json: String? = nil) -> ClusterRequest {
+        ClusterRequest(method: method, path: "/v2/" + path, json: json, acceptsErrorMessage: true)
+    }
 
-    private static var encoder: JSONEncoder {
+    static func admin(_ method: String, _ path: String, body: some Encodable) throws -> ClusterRequest {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return encoder
-    }
-
-    static func read(auth path: String) -> ClusterRequest {
-        ClusterRequest(method: "GET", path: root + path, acceptsErrorMessage: true)
-    }
-
-    static func change(auth path: String, _ change: some Encodable) throws -> ClusterRequest {
-        ClusterRequest(
-            method: "PUT", path: root + path, json: String(decoding: try encoder.encode(change), as: UTF8.self),
-            acceptsErrorMessage: true)
-    }
-
-    static func enableAuth(_ isEnabled: Bool) -> ClusterRequest {
-        ClusterRequest(
-            method: isEnabled ? "PUT" : "DELETE", path: root + "enable", json: isEnabled ? "" : nil, acceptsErrorMessage: true)
-    }
-
-    static func remove(auth path: String) -> ClusterRequest {
-        ClusterRequest(method: "DELETE", path: root + path, acceptsErrorMessage: true)
-    }
-}
-
-extension ClusterClient {
-    /// - Throws: `UnexpectedResponse.serverMessage` if the server gives a reason, otherwise `unexpectedStatus`.
-    mutating func sendAuthRequest(_ request: ClusterRequest, before deadline: ContinuousClock.Instant?) async throws
-        -> HTTPClientResponse
-    {
-        let response = try await response(to: request, before: deadline)
-        guard response.status / 100 == 2 else { throw Self.rejection(in: response) }
-        return response
-    }
-
-    mutating func sendAuthRequest<Value: Decodable>(
-        _ type: Value.Type, _ request: ClusterRequest, before deadline: ContinuousClock.Instant?
-    ) async throws -> Value {
-        try await sendAuthRequest(request, before: deadline).decoded(as: type)
+        return admin(method, path, json: String(decoding: try encoder.encode(body), as: UTF8.self))
     }
 }

@@ -7,9 +7,9 @@ extension Invocation {
     /// A sync error other than a connection error or an empty list is ignored, because the configured endpoints may still work.
     ///
     /// - Throws: `CommandError`.
-    func connect() async throws -> ClusterClient {
+    func connect(syncs: Bool = true) async throws -> ClusterClient {
         var client = try await unsyncedClient()
-        if !options.skipsSync {
+        if syncs, !options.skipsSync {
             let configured = client.endpointList()
             debug("start to sync cluster using endpoints(\(configured))")
             do {
@@ -27,13 +27,6 @@ extension Invocation {
             }
             debug("got endpoints(\(client.endpointList())) after sync")
         }
-        debug("Cluster-Endpoints: \(client.endpointList(separator: ", "))")
-        return client
-    }
-
-    /// Returns a client for the configured endpoints.
-    func connectWithoutSync() async throws -> ClusterClient {
-        let client = try await unsyncedClient()
         debug("Cluster-Endpoints: \(client.endpointList(separator: ", "))")
         return client
     }
@@ -63,12 +56,8 @@ extension Invocation {
         do throws(HTTPClientError) {
             return try HTTPURL(parsing: endpoint.contains("://") ? endpoint : "http://" + endpoint)
         } catch {
-            switch error {
-            case .unsupportedScheme:
-                let attempt = ClusterError.Attempt(text: error.description, isConnectionError: false)
-                throw CommandError(ClusterError.unavailable([attempt]), status: CommandError.serverError)
-            default: throw CommandError(lines: error.description)
-            }
+            guard case .unsupportedScheme = error else { throw CommandError(lines: error.description) }
+            throw CommandError(ClusterError.unavailable([ClusterError.Attempt(text: error.description)]))
         }
     }
 

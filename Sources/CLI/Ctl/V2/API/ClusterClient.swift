@@ -57,15 +57,13 @@ package struct ClusterClient: Sendable {
                     preferred = index
                     return response
                 }
-                attempts.append(ClusterError.Attempt(text: text, isConnectionError: false))
-                if request.isAtMostOnce { break }
+                throw ClusterError.Attempt(text: text)
             } catch let error as HTTPClientError {
                 if case .timedOut(.total, _) = error { throw ClusterError.deadlineExceeded }
                 attempts.append(Self.attempt(error, at: endpoint))
                 // A request that was never sent can be retried elsewhere, even if it is not idempotent.
                 if request.isAtMostOnce, !error.isConnectFailure { break }
-            } catch let failure as ClusterError {
-                guard case .notRetried(let attempt) = failure else { throw failure }
+            } catch let attempt as ClusterError.Attempt {
                 attempts.append(attempt)
                 if request.isAtMostOnce { break }
             }
@@ -77,9 +75,6 @@ package struct ClusterClient: Sendable {
     private func followingRedirects(
         _ request: ClusterRequest, at endpoint: HTTPURL, before deadline: ContinuousClock.Instant?
     ) async throws -> HTTPClientResponse {
-        func failure(_ text: String) -> ClusterError {
-            .notRetried(ClusterError.Attempt(text: text, isConnectionError: false))
-        }
         var url = endpoint.with(target: request.target(below: endpoint.target))
         var authorization = authorization
         for _ in 0...Self.maxRedirects {
@@ -90,14 +85,14 @@ package struct ClusterClient: Sendable {
             }
             let response = try await send(request, to: url, endpoint: endpoint, authorization: authorization, before: deadline)
             guard response.status / 100 == 3 else { return response }
-            guard let location = response.headers["Location"] else { throw failure("location header not set") }
+            guard let location = response.headers["Location"] else { throw ClusterError.Attempt(text: "location header not set") }
             do {
                 url = try HTTPURL(parsing: location)
             } catch {
-                throw failure("location header not valid URL: \(location)")
+                throw ClusterError.Attempt(text: "location header not valid URL: \(location)")
             }
         }
-        throw failure("client: too many redirects")
+        throw ClusterError.Attempt(text: "client: too many redirects")
     }
 
     private func send(
@@ -156,13 +151,13 @@ package struct ClusterClient: Sendable {
         switch error {
         case .timedOut(.head, _):
             let text = "client: endpoint \(endpoint.text) exceeded header timeout"
-            return ClusterError.Attempt(text: text, isConnectionError: false)
+            return ClusterError.Attempt(text: text)
         // As in Go, a TLS alert is not a connection error.
         case .connectionBroken(let reason) where reason.hasPrefix("remote error: tls"):
-            return ClusterError.Attempt(text: error.description, isConnectionError: false)
+            return ClusterError.Attempt(text: error.description)
         case .connectFailed, .timedOut(.connect, _), .connectionBroken:
             return ClusterError.Attempt(text: error.description, isConnectionError: true)
-        default: return ClusterError.Attempt(text: error.description, isConnectionError: false)
+        default: return ClusterError.Attempt(text: error.description)
         }
     }
 

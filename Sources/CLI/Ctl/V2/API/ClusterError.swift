@@ -1,10 +1,10 @@
 /// A v2 request that got no usable response from any endpoint.
 enum ClusterError: Error, Equatable, CustomStringConvertible {
     /// The failure at one endpoint.
-    struct Attempt: Equatable {
+    struct Attempt: Error, Equatable {
         let text: String
         /// True if the endpoint was unreachable. Determines the exit status of a failed sync.
-        let isConnectionError: Bool
+        var isConnectionError = false
     }
 
     /// Every endpoint failed.

@@ -1,6 +1,4 @@
-import FoundationEssentials
 import GoCompat
-import HTTPTransport
 
 /// A v2 API request, independent of the endpoint.
 package struct ClusterRequest: Equatable, Sendable {
@@ -48,24 +46,6 @@ extension ClusterRequest {
     }
 
     static let members = ClusterRequest(method: "GET", path: "/v2/members")
-    static let leader = ClusterRequest(method: "GET", path: "/v2/members/leader")
-
-    static func addMember(peerURLs: [String]) -> ClusterRequest {
-        ClusterRequest(method: "POST", path: "/v2/members", json: body(peerURLs), acceptsErrorMessage: true)
-    }
-
-    static func removeMember(_ id: String) -> ClusterRequest {
-        ClusterRequest(method: "DELETE", path: "/v2/members/" + id, acceptsErrorMessage: true)
-    }
-
-    static func updateMember(_ id: String, peerURLs: [String]) -> ClusterRequest {
-        ClusterRequest(method: "PUT", path: "/v2/members/" + id, json: body(peerURLs), acceptsErrorMessage: true)
-    }
-
-    private static func body(_ peerURLs: [String]) -> String {
-        let urls = (try? JSONEncoder().encode(peerURLs)).map { String(decoding: $0, as: UTF8.self) } ?? "[]"
-        return "{\"peerURLs\":\(urls.replacing("\\/", with: "/"))}"
-    }
 
     static func get(_ key: String, recursive: Bool = false, sorted: Bool, quorum: Bool) -> ClusterRequest {
         ClusterRequest(

@@ -28,34 +28,23 @@ extension ClusterClient {
     }
 
     mutating func members(before deadline: ContinuousClock.Instant?) async throws -> [Member] {
-        let response = try await response(to: .members, before: deadline)
-        return try Self.decode(MemberList.self, from: response).members ?? []
+        try await send(.members, expecting: [200], before: deadline).decoded(as: MemberList.self).members ?? []
     }
 
     mutating func leader(before deadline: ContinuousClock.Instant?) async throws -> Member {
-        let response = try await response(to: .leader, before: deadline)
-        return try Self.decode(Member.self, from: response)
+        let request = ClusterRequest(method: "GET", path: "/v2/members/leader")
+        return try await send(request, expecting: [200], before: deadline).decoded(as: Member.self)
     }
 
-    mutating func addMember(peerURLs: [String], before deadline: ContinuousClock.Instant?) async throws -> Member {
-        let response = try await response(to: .addMember(peerURLs: peerURLs), before: deadline)
-        guard response.status == 201 else { throw Self.rejection(in: response) }
-        return try response.decoded(as: Member.self)
-    }
-
-    /// Also succeeds if the member was already removed (410 Gone).
-    mutating func removeMember(_ id: String, before deadline: ContinuousClock.Instant?) async throws {
-        let response = try await response(to: .removeMember(id), before: deadline)
-        guard response.status == 204 || response.status == 410 else { throw Self.rejection(in: response) }
-    }
-
-    mutating func updateMember(_ id: String, peerURLs: [String], before deadline: ContinuousClock.Instant?) async throws {
-        let response = try await response(to: .updateMember(id, peerURLs: peerURLs), before: deadline)
-        guard response.status == 204 else { throw Self.rejection(in: response) }
-    }
-
-    static func rejection(in response: HTTPClientResponse) -> UnexpectedResponse {
-        errorMessage(in: response).map { .serverMessage($0) } ?? .unexpectedStatus(response.status)
+    /// - Throws: `UnexpectedResponse` for another status, with the server's reason if the request accepts one.
+    @discardableResult
+    mutating func send(
+        _ request: ClusterRequest, expecting statuses: some Sequence<Int> = 200..<300, before deadline: ContinuousClock.Instant?
+    ) async throws -> HTTPClientResponse {
+        let response = try await response(to: request, before: deadline)
+        if statuses.contains(response.status) { return response }
+        let reason = request.acceptsErrorMessage ? Self.errorMessage(in: response) : nil
+        throw reason.map(UnexpectedResponse.serverMessage) ?? .unexpectedStatus(response.status)
     }
 
     /// Returns the `message` of an error response; nil if it is missing, empty or generic.
@@ -72,12 +61,5 @@ extension ClusterClient {
             "request timed out", "request cancelled", "server stopped", "no leader", "no space left", "too many requests",
         ]
         return !transientErrors.contains { text.hasPrefix("etcdserver: " + $0) }
-    }
-
-    private static func decode<Value: Decodable>(
-        _ type: Value.Type, from response: HTTPClientResponse
-    ) throws -> Value {
-        guard response.status == 200 else { throw UnexpectedResponse.unexpectedStatus(response.status) }
-        return try response.decoded(as: type)
     }
 }

@@ -30,7 +30,7 @@ struct HelpText: Sendable {
             """
     }
 
-    func group(_ path: String, _ command: Command, members: [Command]) -> String {
+    private func group(_ path: String, _ command: Command, members: [Command]) -> String {
         """
         NAME:
            \(program) \(path) - \(command.usage)
@@ -46,6 +46,7 @@ struct HelpText: Sendable {
     }
 
     func command(_ path: String, _ command: Command) -> String {
+        if case .group(let members) = command.action { return group(path, command, members: members) }
         let options = command.flags.isEmpty ? "" : " [command options]"
         var text = """
             NAME:

@@ -2,26 +2,26 @@ import GoCompat
 import HTTPTransport
 import OperatorText
 
-/// Helpers for the `user`, `role` and `auth` commands, whose failed requests exit with status 1.
+/// Helpers for the `member`, `user`, `role` and `auth` commands, whose failed requests exit with status 1.
 extension Invocation {
-    /// Runs `body` with a connected client, and reports any error as a single line.
-    func withAuthClient<Value>(_ body: (inout ClusterClient) async throws -> Value) async throws -> Value {
-        var client = try await connect()
+    /// Reports any error of `body` as a single line.
+    @discardableResult
+    func reportingErrors<Value>(prefix: String = "", _ body: () async throws -> Value) async throws -> Value {
         do {
-            return try await body(&client)
-        } catch let failure as CommandError {
-            throw failure
+            return try await body()
         } catch {
-            throw CommandError(lines: "\(error)")
+            throw CommandError(lines: "\(prefix)\(error)")
         }
     }
 
-    func sendAuthRequest(_ request: ClusterRequest) async throws {
-        _ = try await withAuthClient { try await $0.sendAuthRequest(request, before: deadline) }
+    func sendAdmin(_ request: ClusterRequest, expecting statuses: some Sequence<Int> = 200..<300) async throws {
+        var client = try await connect()
+        try await reportingErrors { try await client.send(request, expecting: statuses, before: deadline) }
     }
 
-    func sendAuthRequest<Value: Decodable>(_ type: Value.Type, _ request: ClusterRequest) async throws -> Value {
-        try await withAuthClient { try await $0.sendAuthRequest(type, request, before: deadline) }
+    fileprivate func read<Value: Decodable>(_ type: Value.Type, at path: String) async throws -> Value {
+        var client = try await connect()
+        return try await reportingErrors { try await client.send(.admin("GET", path), before: deadline).decoded(as: type) }
     }
 
     func singleArgument(orFailWith text: String) throws(CommandError) -> String {
@@ -38,7 +38,7 @@ enum AuthCommands {
 
     private static func set(_ invocation: Invocation, isEnabled: Bool) async throws {
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
-        try await invocation.sendAuthRequest(.enableAuth(isEnabled))
+        try await invocation.sendAdmin(isEnabled ? .admin("PUT", "auth/enable", json: "") : .admin("DELETE", "auth/enable"))
         invocation.console.line("Authentication \(isEnabled ? "Enabled" : "Disabled")")
     }
 }
@@ -50,7 +50,7 @@ enum UserCommands {
     @Sendable static func list(_ invocation: Invocation) async throws {
         struct Users: Decodable { let users: [UserRecord]? }
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
-        let found = try await invocation.sendAuthRequest(Users.self, .read(auth: "users"))
+        let found = try await invocation.read(Users.self, at: "auth/users")
         for user in found.users ?? [] { invocation.console.line(SafeText.escaped(user.user.utf8)) }
     }
 
@@ -66,7 +66,7 @@ enum UserCommands {
 
     @Sendable static func get(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        let user = try await invocation.sendAuthRequest(UserRecord.self, .read(auth: "users/\(name)"))
+        let user = try await invocation.read(UserRecord.self, at: "auth/users/\(name)")
         invocation.console.safeLine("User: \(user.user)")
         // As in etcdctl, a space precedes each role.
         invocation.console.safeLine("Roles: \((user.roles ?? []).map { " " + $0.role }.joined())")
@@ -74,7 +74,7 @@ enum UserCommands {
 
     @Sendable static func remove(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        try await invocation.sendAuthRequest(.remove(auth: "users/\(name)"))
+        try await invocation.sendAdmin(.admin("DELETE", "auth/users/\(name)"))
         invocation.console.safeLine("User \(name) removed")
     }
 
@@ -101,7 +101,7 @@ enum UserCommands {
     }
 
     private static func change(_ invocation: Invocation, _ change: UserChange) async throws {
-        try await invocation.sendAuthRequest(.change(auth: "users/\(change.user)", change))
+        try await invocation.sendAdmin(.admin("PUT", "auth/users/\(change.user)", body: change))
     }
 
     private static func newPassword(_ invocation: Invocation) throws(CommandError) -> String {
@@ -119,34 +119,30 @@ enum RoleCommands {
     @Sendable static func list(_ invocation: Invocation) async throws {
         struct Roles: Decodable { let roles: [RoleRecord]? }
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
-        let found: Roles = try await invocation.withAuthClient { client in
-            do {
-                return try await client.sendAuthRequest(Roles.self, .read(auth: "roles"), before: invocation.deadline)
-            } catch UnexpectedResponse.serverMessage("Insufficient credentials") {
-                // etcdctl ignores the error body of this request.
-                throw UnexpectedResponse.unexpectedStatus(401)
-            }
+        do {
+            let found = try await invocation.read(Roles.self, at: "auth/roles")
+            for role in found.roles ?? [] { invocation.console.line(SafeText.escaped(role.role.utf8)) }
+        } catch let error as CommandError where error == CommandError(lines: "Insufficient credentials") {
+            // etcdctl ignores the error body of this request.
+            throw CommandError(lines: "\(UnexpectedResponse.unexpectedStatus(401))")
         }
-        for role in found.roles ?? [] { invocation.console.line(SafeText.escaped(role.role.utf8)) }
     }
 
     @Sendable static func add(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        try await invocation.withAuthClient { client in
-            if (try? await client.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"), before: invocation.deadline))
-                != nil
-            {
-                throw CommandError(lines: "Role \(name) already exists")
-            }
-            _ = try await client.sendAuthRequest(
-                .change(auth: "roles/\(name)", RoleChange(role: name, permissions: .init())), before: invocation.deadline)
+        var client = try await invocation.connect()
+        let existing = try? await client.send(.admin("GET", "auth/roles/\(name)"), before: invocation.deadline)
+        guard (try? existing?.decoded(as: RoleRecord.self)) == nil else {
+            throw CommandError(lines: "Role \(name) already exists")
         }
+        let request = try ClusterRequest.admin("PUT", "auth/roles/\(name)", body: RoleChange(role: name, permissions: .init()))
+        try await invocation.reportingErrors { try await client.send(request, before: invocation.deadline) }
         invocation.console.safeLine("Role \(name) created")
     }
 
     @Sendable static func get(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        let role = try await invocation.sendAuthRequest(RoleRecord.self, .read(auth: "roles/\(name)"))
+        let role = try await invocation.read(RoleRecord.self, at: "auth/roles/\(name)")
         invocation.console.safeLine("Role: \(role.role)")
         for (title, patterns) in [("KV Read:", role.permissions?.kv.read), ("KV Write:", role.permissions?.kv.write)] {
             invocation.console.line(title)
@@ -156,7 +152,7 @@ enum RoleCommands {
 
     @Sendable static func remove(_ invocation: Invocation) async throws {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
-        try await invocation.sendAuthRequest(.remove(auth: "roles/\(name)"))
+        try await invocation.sendAdmin(.admin("DELETE", "auth/roles/\(name)"))
         invocation.console.safeLine("Role \(name) removed")
     }
 
@@ -182,7 +178,7 @@ enum RoleCommands {
         if !flags.bool("write") { permissions.kv.read = [path] }
         if !flags.bool("read") { permissions.kv.write = [path] }
         let change = make(name, permissions)
-        try await invocation.sendAuthRequest(.change(auth: "roles/\(name)", change))
+        try await invocation.sendAdmin(.admin("PUT", "auth/roles/\(name)", body: change))
         invocation.console.safeLine("Role \(name) updated")
     }
 }

@@ -34,7 +34,7 @@ enum BackupCommand {
     private static func download(_ invocation: Invocation, into target: String, _ walDirectory: String?) async throws
         -> Restore.Report
     {
-        let client = try await invocation.connectWithoutSync()
+        let client = try await invocation.connect(syncs: false)
         let progress = invocation.console.progress("waiting for the server's copy")
         defer { withExtendedLifetime(progress) {} }
         return try await Restore.backUp(into: target, walDirectory: walDirectory) { incoming in

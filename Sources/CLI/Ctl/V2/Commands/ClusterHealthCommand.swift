@@ -1,5 +1,3 @@
-import FoundationEssentials
-import GoCompat
 import HTTPTransport
 
 /// The `cluster-health` command: lists the members, then queries each member's `/health`.
@@ -9,8 +7,14 @@ enum ClusterHealthCommand {
     @Sendable static func run(_ invocation: Invocation) async throws {
         let isForever = invocation.flags.bool("forever")
         if isForever { invocation.context.exitOnInterrupt() }
-        var client = try await invocation.connectWithoutSync()
-        let members = try await memberList(invocation, &client)
+        var client = try await invocation.connect(syncs: false)
+        let members: [Member]
+        do {
+            members = try await client.members(before: nil)
+        } catch {
+            invocation.console.line("cluster may be unhealthy: failed to list members")
+            throw CommandError(error)
+        }
         while true {
             var healthyCount = 0
             for member in members where await isHealthy(member, invocation) { healthyCount += 1 }
@@ -19,24 +23,11 @@ enum ClusterHealthCommand {
             let colour: OutputStyle.Colour = verdict == "healthy" ? .green : verdict == "degraded" ? .yellow : .red
             invocation.console.line(invocation.console.style.paint("cluster is \(verdict)", colour))
             guard isForever else {
-                if healthyCount == 0 || healthyCount < members.count {
-                    throw CommandError(text: "", status: CommandError.clusterNotHealthy)
-                }
-                return
+                if verdict == "healthy" { return }
+                throw CommandError(text: "", status: CommandError.clusterNotHealthy)
             }
             invocation.console.out("\nnext check after 10 second...\n\n")
             try await Task.sleep(for: checkInterval)
-        }
-    }
-
-    private static func memberList(
-        _ invocation: Invocation, _ client: inout ClusterClient
-    ) async throws -> [Member] {
-        do {
-            return try await client.members(before: nil)
-        } catch {
-            invocation.console.line("cluster may be unhealthy: failed to list members")
-            throw CommandError(error)
         }
     }
 
@@ -55,7 +46,8 @@ enum ClusterHealthCommand {
                 console.line("\(painted): got \(word) result from \(url)")
                 return isHealthy
             } catch {
-                console.line("failed to check the health of member \(member.id) on \(url): \(error)")
+                let request = error is HTTPClientError ? "Get \"\(url)/health\": " : ""
+                console.line("failed to check the health of member \(member.id) on \(url): \(request)\(error)")
             }
         }
         let urls = member.clientURLs.joined(separator: " ")
@@ -67,28 +59,12 @@ enum ClusterHealthCommand {
     private static func reportsHealthy(at url: String, _ invocation: Invocation) async throws -> Bool {
         let timeout = invocation.options.requestTimeout
         let deadlines = HTTPClientDeadlines(head: timeout > .zero ? timeout : nil)
-        do {
-            let response = try await invocation.context.http.response(
-                to: HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url + "/health"), deadlines: deadlines))
-            return try reportsHealthy(in: response.body)
-        } catch let error as HTTPClientError {
-            throw HealthError(description: "Get \"\(url)/health\": \(error)")
-        }
-    }
-
-    /// Parses `{"health":"true"}`. Older servers send a JSON Boolean instead of a string.
-    private static func reportsHealthy(in body: [UInt8]) throws -> Bool {
-        let data = Data(body)
-        if let fields = try? CheckedJSON.decode([String: String].self, from: data) {
+        let response = try await invocation.context.http.response(
+            to: HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url + "/health"), deadlines: deadlines))
+        if let fields = try? response.decoded(as: [String: String].self) {
             return fields["health"] == "true"
         }
-        if let fields = try? CheckedJSON.decode([String: Bool].self, from: data) {
-            return fields["health"] == true
-        }
-        throw UnexpectedResponse.invalidJSON
-    }
-
-    private struct HealthError: Error, CustomStringConvertible {
-        let description: String
+        // Older servers send a JSON Boolean instead of a string.
+        return try response.decoded(as: [String: Bool].self)["health"] == true
     }
 }

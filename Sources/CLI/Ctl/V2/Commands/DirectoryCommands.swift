@@ -1,12 +1,11 @@
 /// The v2 commands for directories.
 enum DirectoryCommands {
     @Sendable static func ls(_ invocation: Invocation) async throws {
-        var client = try await invocation.connect()
         let flags = invocation.flags
         let response = try await invocation.send(
             .get(
                 invocation.arguments.first ?? "/", recursive: flags.bool("recursive"), sorted: flags.bool("sort"),
-                quorum: flags.bool("quorum")), with: &client)
+                quorum: flags.bool("quorum")))
         guard invocation.options.output == "simple" else { return invocation.print(response) }
         var lines = response.node.isDirectory ? "" : response.node.key + "\n"
         for node in response.node.nodes ?? [] {
@@ -28,23 +27,15 @@ enum DirectoryCommands {
     }
 
     @Sendable static func rmdir(_ invocation: Invocation) async throws {
-        var client = try await invocation.connect()
-        let response = try await invocation.send(
-            .delete(invocation.key(), query: ["dir": "true"]), with: &client)
-        if response.node.isDirectory {
-            invocation.printUnlessSimple(response)
-        } else {
-            invocation.print(response)
-        }
+        try await invocation.remove(query: ["dir": "true"])
     }
 
     private static func put(
         _ invocation: Invocation, query: [String: String], isAtMostOnce: Bool = false
     ) async throws {
-        var client = try await invocation.connect()
-        let key = try invocation.key()
-        let request = ClusterRequest.put(key, form: invocation.form(), query: query, isAtMostOnce: isAtMostOnce)
-        invocation.printUnlessSimple(try await invocation.send(request, with: &client))
+        let response = try await invocation.send(
+            .put(invocation.key(), form: invocation.form(), query: query, isAtMostOnce: isAtMostOnce))
+        if invocation.options.output != "simple" { invocation.print(response) }
     }
 
     /// Appends the paths of a node and its descendants, one per line.

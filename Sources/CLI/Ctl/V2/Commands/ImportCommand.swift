@@ -24,11 +24,9 @@ enum ImportCommand {
         }
         let keys: [LegacySnapshot.Key]
         do {
-            keys = try (["/"] + invocation.flags.list("hidden")).flatMap { path throws(LegacySnapshot.LegacySnapshotError) in
-                try snapshot.keys(below: path)
-            }
+            keys = try (["/"] + invocation.flags.list("hidden")).flatMap(snapshot.keys)
         } catch {
-            throw CommandError(error: "\(error)", status: CommandError.serverError)
+            throw CommandError(error)
         }
         let given = invocation.flags.int("c")
         let count = min(max(given == 0 ? 10 : given, 1), maxClients)

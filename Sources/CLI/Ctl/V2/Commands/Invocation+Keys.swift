@@ -1,5 +1,3 @@
-import HTTPTransport
-
 /// Argument handling, requests and printing shared by the v2 key commands.
 extension Invocation {
     /// - Throws: `CommandError` ("key required").
@@ -31,10 +29,13 @@ extension Invocation {
         return form
     }
 
-    /// - Throws: `CommandError` with exit status 4.
-    func send(_ request: ClusterRequest, with client: inout ClusterClient) async throws -> KeyResponse {
+    /// As in etcdctl, it connects before the arguments of the request are validated.
+    ///
+    /// - Throws: `CommandError`, with exit status 4 if the request fails.
+    func send(_ makeRequest: @autoclosure () throws -> ClusterRequest) async throws -> KeyResponse {
+        var client = try await connect()
+        let request = try makeRequest()
         do {
-            let deadline = request.isLongPoll ? nil : deadline
             return try KeyResponse(await client.response(to: request, before: deadline))
         } catch {
             throw CommandError(error)
@@ -50,8 +51,9 @@ extension Invocation {
         }
     }
 
-    /// The simple format prints nothing for a directory.
-    func printUnlessSimple(_ response: KeyResponse) {
-        if options.output != "simple" { print(response) }
+    /// Deletes the key. The simple format prints nothing for a directory.
+    func remove(query: [String: String]) async throws {
+        let response = try await send(.delete(key(), query: query))
+        if !response.node.isDirectory || options.output != "simple" { print(response) }
     }
 }

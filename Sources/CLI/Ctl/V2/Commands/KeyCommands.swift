@@ -1,10 +1,9 @@
-/// The v2 commands for single keys. As in etcdctl, they connect before they validate their arguments.
+/// The v2 commands for single keys.
 enum KeyCommands {
     @Sendable static func get(_ invocation: Invocation) async throws {
-        var client = try await invocation.connect()
         let flags = invocation.flags
         let response = try await invocation.send(
-            .get(invocation.key(), sorted: flags.bool("sort"), quorum: flags.bool("quorum")), with: &client)
+            .get(invocation.key(), sorted: flags.bool("sort"), quorum: flags.bool("quorum")))
         guard !response.node.isDirectory else {
             throw CommandError(lines: "\(response.node.key): is a directory")
         }
@@ -25,32 +24,22 @@ enum KeyCommands {
         guard invocation.flags.bool("in-order") else {
             return try await put(invocation, query: ["prevExist": "false"], isAtMostOnce: true)
         }
-        var client = try await invocation.connect()
-        let directory = try invocation.key()
-        let form = invocation.form(value: try invocation.value())
-        invocation.print(try await invocation.send(.post(directory, form: form), with: &client))
+        let response = try await invocation.send(.post(invocation.key(), form: invocation.form(value: invocation.value())))
+        invocation.print(response)
     }
 
     @Sendable static func rm(_ invocation: Invocation) async throws {
-        var client = try await invocation.connect()
         let flags = invocation.flags
         var query = conditions(value: flags.string("with-value"), index: flags.int("with-index"))
         if flags.bool("dir") { query["dir"] = "true" }
         if flags.bool("recursive") { query["recursive"] = "true" }
-        let response = try await invocation.send(.delete(invocation.key(), query: query), with: &client)
-        if response.node.isDirectory {
-            invocation.printUnlessSimple(response)
-        } else {
-            invocation.print(response)
-        }
+        try await invocation.remove(query: query)
     }
 
     private static func put(_ invocation: Invocation, query: [String: String], isAtMostOnce: Bool) async throws {
-        var client = try await invocation.connect()
-        let key = try invocation.key()
-        let form = invocation.form(value: try invocation.value())
-        invocation.print(
-            try await invocation.send(.put(key, form: form, query: query, isAtMostOnce: isAtMostOnce), with: &client))
+        let response = try await invocation.send(
+            .put(invocation.key(), form: invocation.form(value: invocation.value()), query: query, isAtMostOnce: isAtMostOnce))
+        invocation.print(response)
     }
 
     /// An empty value or index 0 means no condition. A negative index wraps to unsigned, as in Go.

@@ -8,17 +8,9 @@ enum MemberCommands {
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
         var client = try await invocation.connect()
         let deadline = invocation.deadline
-        let members: [Member]
-        do {
-            members = try await client.members(before: deadline)
-        } catch {
-            throw CommandError(lines: "\(error)")
-        }
-        let leader: Member
-        do {
-            leader = try await client.leader(before: deadline)
-        } catch {
-            throw CommandError(lines: "Failed to get leader:  \(error)")
+        let members = try await invocation.reportingErrors { try await client.members(before: deadline) }
+        let leader = try await invocation.reportingErrors(prefix: "Failed to get leader:  ") {
+            try await client.leader(before: deadline)
         }
         if invocation.console.style.isTerminal {
             return invocation.console.out(table(members, leader: leader.id, invocation.console.style))
@@ -60,14 +52,11 @@ enum MemberCommands {
         }
         if let problem = EndpointURL.validationError(url) { throw CommandError(lines: problem) }
         var client = try await invocation.connect()
-        let added: Member
-        let members: [Member]
-        do {
-            added = try await client.addMember(peerURLs: [url], before: invocation.deadline)
-            members = try await client.members(before: invocation.deadline)
-        } catch {
-            throw CommandError(lines: "\(error)")
+        let request = try ClusterRequest.admin("POST", "members", body: ["peerURLs": [url]])
+        let added = try await invocation.reportingErrors {
+            try await client.send(request, expecting: [201], before: invocation.deadline).decoded(as: Member.self)
         }
+        let members = try await invocation.reportingErrors { try await client.members(before: invocation.deadline) }
         let cluster = members.flatMap { member in
             member.peerURLs.map { (member.id == added.id ? name : member.name) + "=" + $0 }
         }
@@ -82,15 +71,10 @@ enum MemberCommands {
     }
 
     @Sendable static func remove(_ invocation: Invocation) async throws {
-        guard invocation.arguments.count == 1, let id = invocation.arguments.first else {
-            throw CommandError(lines: "Provide a single member ID")
-        }
+        let id = try invocation.singleArgument(orFailWith: "Provide a single member ID")
         var client = try await invocation.connect()
-        let members: [Member]
-        do {
-            members = try await client.members(before: invocation.deadline)
-        } catch {
-            throw CommandError(lines: "Error while verifying ID against known members: \(error)")
+        let members = try await invocation.reportingErrors(prefix: "Error while verifying ID against known members: ") {
+            try await client.members(before: invocation.deadline)
         }
         guard members.contains(where: { $0.id == id }) else {
             let hints = members.filter { $0.name == id }.map { match in
@@ -103,7 +87,8 @@ enum MemberCommands {
             throw CommandError(lines: hints.joined() + "Couldn't find a member in the cluster with an ID of \(id).")
         }
         do {
-            try await client.removeMember(id, before: invocation.deadline)
+            // 410 Gone means that the member was already removed.
+            try await client.send(.admin("DELETE", "members/" + id), expecting: [204, 410], before: invocation.deadline)
         } catch {
             throw CommandError(
                 text: "Received an error trying to remove member \(id): \(error)", status: CommandError.badArguments)
@@ -120,12 +105,7 @@ enum MemberCommands {
         if let problem = urls.lazy.compactMap({ EndpointURL.validationError($0) }).first {
             throw CommandError(lines: problem)
         }
-        var client = try await invocation.connect()
-        do {
-            try await client.updateMember(id, peerURLs: urls, before: invocation.deadline)
-        } catch {
-            throw CommandError(lines: "\(error)")
-        }
+        try await invocation.sendAdmin(.admin("PUT", "members/" + id, body: ["peerURLs": urls]), expecting: [204])
         invocation.console.line("Updated member with ID \(id) in cluster")
     }
 }

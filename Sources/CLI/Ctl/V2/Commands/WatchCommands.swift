@@ -18,10 +18,9 @@ enum WatchCommands {
         var command = invocation.arguments[...]
         let key = command.popFirst()
         if command.first == "--" { command.removeFirst() }
-        guard let key, let program = command.popFirst() else {
+        guard let key, !command.isEmpty else {
             throw CommandError(error: "key and command to exec required", status: CommandError.badArguments)
         }
-        let arguments = Array(command)
         invocation.context.exitOnInterrupt()
         try await forEachEvent(of: key, invocation, client) { response in
             guard !response.node.isDirectory else {
@@ -33,7 +32,7 @@ enum WatchCommands {
             environment["ETCD_WATCH_MODIFIED_INDEX"] = String(response.node.modifiedIndex)
             environment["ETCD_WATCH_KEY"] = response.node.key
             environment["ETCD_WATCH_VALUE"] = response.node.value
-            if let reason = await ChildProcess.start([program] + arguments, environment: environment) {
+            if let reason = await ChildProcess.start(Array(command), environment: environment) {
                 throw CommandError(text: reason, status: CommandError.badArguments)
             }
             return true
@@ -52,22 +51,17 @@ enum WatchCommands {
         while wantsMore {
             let request = ClusterRequest.wait(
                 key, waitIndex: waitIndex, recursive: invocation.flags.bool("recursive"))
-            guard let response = try await nextEvent(request, invocation, &client) else { continue }
+            let response: KeyResponse
+            do {
+                response = try KeyResponse(await client.response(to: request, before: nil))
+            } catch UnexpectedResponse.emptyBody {
+                // The server has ended the long poll without an event, as it does on a timeout.
+                continue
+            } catch {
+                throw CommandError(error)
+            }
             waitIndex = response.node.modifiedIndex &+ 1
             wantsMore = try await body(response)
-        }
-    }
-
-    /// Returns nil if the server ends the long poll without an event, as it does on a timeout.
-    private static func nextEvent(
-        _ request: ClusterRequest, _ invocation: Invocation, _ client: inout ClusterClient
-    ) async throws -> KeyResponse? {
-        do {
-            return try KeyResponse(await client.response(to: request, before: nil))
-        } catch UnexpectedResponse.emptyBody {
-            return nil
-        } catch {
-            throw CommandError(error)
         }
     }
 }
