@@ -22,7 +22,7 @@ extension V3 {
         static let maxMessageBytes = 1 << 30
         private static let retryDelay = Duration.milliseconds(100)
 
-        package private(set) var endpoints: [Endpoint]
+        package internal(set) var endpoints: [Endpoint]
         var base: V3Client
         /// The timeout for a whole call.
         package let callTimeout: Duration

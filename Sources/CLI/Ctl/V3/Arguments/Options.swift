@@ -144,18 +144,21 @@ extension V3 {
         let words: ParsedWords
         package let options: Options
         let context: ControlContext
-        var printer: Printer
-
-        init(words: ParsedWords, options: Options, context: ControlContext) {
-            self.words = words
-            self.options = options
-            self.context = context
-            printer = Printer(format: options.format, isHexadecimal: options.isHexadecimal, console: context.console)
-        }
 
         package var flags: ParsedFlags { words.flags }
         package var arguments: [String] { words.flags.arguments }
         package var console: Console { context.console }
+        var operands: [[UInt8]] { arguments.map { Array($0.utf8) } }
+        var printer: Printer { Printer(format: options.format, isHexadecimal: options.isHexadecimal, console: console) }
+
+        func requireArguments(_ count: Int, _ usage: String) throws(CommandError) {
+            guard arguments.count == count else { throw CommandError(usage: usage) }
+        }
+
+        func singleArgument(_ usage: String) throws(CommandError) -> String {
+            try requireArguments(1, usage)
+            return arguments[0]
+        }
 
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///

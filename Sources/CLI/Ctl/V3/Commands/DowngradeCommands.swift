@@ -24,7 +24,8 @@ extension V3 {
                 $0.version = invocation.arguments.first ?? ""
             }
             let response = try await invocation.connect().call(.downgrade, request)
-            try invocation.printer.print(done: response, "Downgrade \(action) success, cluster version \(response.version)")
+            try invocation.printer.print(
+                done: response, response.header, "Downgrade \(action) success, cluster version \(response.version)")
         }
     }
 }

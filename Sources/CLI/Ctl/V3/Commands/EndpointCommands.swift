@@ -61,32 +61,29 @@ extension V3 {
                 return
             }
             try invocation.printer.print(
-                Printer.Renderers(
-                    simple: { Lines() },
-                    fields: {
-                        var lines = Lines()
-                        for result in results {
-                            lines.add("\"Endpoint\" : \(GoFormat.quoted(result.endpoint))")
-                            lines.add("\"Health\" : \(result.error == nil)")
-                            lines.add("\"Took\" : \(result.took)")
-                            lines.add("\"Error\" : \(result.error ?? "")")
-                            lines.add("")
-                        }
-                        return lines
-                    },
-                    json: {
-                        "["
-                            + results.map { result in
-                                let error = result.error.map { ",\"error\":\(GoText.json($0))" } ?? ""
-                                return
-                                    "{\"endpoint\":\(GoText.json(result.endpoint)),\"health\":\(result.error == nil),\"took\":\(GoText.json(result.took))\(error)}"
-                            }.joined(separator: ",") + "]"
-                    },
-                    table: {
-                        FramedTable.text(
-                            ["endpoint", "health", "took", "error"],
-                            results.map { [$0.endpoint, "\($0.error == nil)", $0.took, $0.error ?? ""] })
-                    }))
+                simple: { _ in },
+                fields: { lines in
+                    for result in results {
+                        lines.add("\"Endpoint\" : \(GoFormat.quoted(result.endpoint))")
+                        lines.add("\"Health\" : \(result.error == nil)")
+                        lines.add("\"Took\" : \(result.took)")
+                        lines.add("\"Error\" : \(result.error ?? "")")
+                        lines.add("")
+                    }
+                },
+                json: {
+                    "["
+                        + results.map { result in
+                            let error = result.error.map { ",\"error\":\(GoText.json($0))" } ?? ""
+                            return
+                                "{\"endpoint\":\(GoText.json(result.endpoint)),\"health\":\(result.error == nil),\"took\":\(GoText.json(result.took))\(error)}"
+                        }.joined(separator: ",") + "]"
+                },
+                table: {
+                    FramedTable.text(
+                        ["endpoint", "health", "took", "error"],
+                        results.map { [$0.endpoint, "\($0.error == nil)", $0.took, $0.error ?? ""] })
+                })
         }
 
         @Sendable static func status(_ invocation: Invocation) async throws {
@@ -94,30 +91,27 @@ extension V3 {
             let release = invocation.options.release
             let rows = responses.map { columns($0, $1, release).map(\.text) }
             try invocation.printer.print(
-                Printer.Renderers(
-                    simple: { Lines(rows) },
-                    fields: {
-                        var lines = Lines()
-                        for (endpoint, status) in responses {
-                            lines.add(invocation.printer.fields(ofHeader: status.header))
-                            lines.add("\"Version\" : \(GoFormat.quoted(status.version))")
-                            lines.add("\"StorageVersion\" : \(GoFormat.quoted(status.storageVersion))")
-                            lines.add("\"DBSize\" : \(status.dbSize)")
-                            lines.add("\"DBSizeInUse\" : \(status.dbSizeInUse)")
-                            lines.add("\"DBSizeQuota\" : \(status.dbSizeQuota)")
-                            lines.add("\"Leader\" : \(status.leader)")
-                            lines.add("\"IsLearner\" : \(status.isLearner)")
-                            lines.add("\"RaftIndex\" : \(status.raftIndex)")
-                            lines.add("\"RaftTerm\" : \(status.raftTerm)")
-                            lines.add("\"RaftAppliedIndex\" : \(status.raftAppliedIndex)")
-                            lines.add("\"Errors\" : [\(status.errors.joined(separator: " "))]")
-                            lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
-                            lines.add("")
-                        }
-                        return lines
-                    },
-                    json: { json(responses.map { ($0, $1.goJSON) }, "Status") },
-                    table: { FramedTable.text(columns("", .init(), release).map(\.title), rows) }))
+                simple: { $0.add(rows: rows) },
+                fields: { lines in
+                    for (endpoint, status) in responses {
+                        invocation.printer.addFields(status.header, to: &lines)
+                        lines.add("\"Version\" : \(GoFormat.quoted(status.version))")
+                        lines.add("\"StorageVersion\" : \(GoFormat.quoted(status.storageVersion))")
+                        lines.add("\"DBSize\" : \(status.dbSize)")
+                        lines.add("\"DBSizeInUse\" : \(status.dbSizeInUse)")
+                        lines.add("\"DBSizeQuota\" : \(status.dbSizeQuota)")
+                        lines.add("\"Leader\" : \(status.leader)")
+                        lines.add("\"IsLearner\" : \(status.isLearner)")
+                        lines.add("\"RaftIndex\" : \(status.raftIndex)")
+                        lines.add("\"RaftTerm\" : \(status.raftTerm)")
+                        lines.add("\"RaftAppliedIndex\" : \(status.raftAppliedIndex)")
+                        lines.add("\"Errors\" : [\(status.errors.joined(separator: " "))]")
+                        lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
+                        lines.add("")
+                    }
+                },
+                json: { json(responses.map { ($0, $1.goJSON) }, "Status") },
+                table: { FramedTable.text(columns("", .init(), release).map(\.title), rows) })
             if failure != nil { throw CommandError(text: "", status: 1) }
         }
 
@@ -149,21 +143,18 @@ extension V3 {
             let header = ["endpoint", "hash"] + (invocation.options.release.hasNewColumns ? ["hash revision"] : [])
             let rows = responses.map { Array([$0, "\($1.hash)", "\($1.hashRevision)"].prefix(header.count)) }
             try invocation.printer.print(
-                Printer.Renderers(
-                    simple: { Lines(rows) },
-                    fields: {
-                        var lines = Lines()
-                        for (endpoint, response) in responses {
-                            lines.add(invocation.printer.fields(ofHeader: response.header))
-                            lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
-                            lines.add("\"Hash\" : \(response.hash)")
-                            lines.add("\"HashRevision\" : \(response.hashRevision)")
-                            lines.add("")
-                        }
-                        return lines
-                    },
-                    json: { json(responses.map { ($0, $1.goJSON) }, "HashKV") },
-                    table: { FramedTable.text(header, rows) }))
+                simple: { $0.add(rows: rows) },
+                fields: { lines in
+                    for (endpoint, response) in responses {
+                        invocation.printer.addFields(response.header, to: &lines)
+                        lines.add("\"Endpoint\" : \(GoFormat.quoted(endpoint))")
+                        lines.add("\"Hash\" : \(response.hash)")
+                        lines.add("\"HashRevision\" : \(response.hashRevision)")
+                        lines.add("")
+                    }
+                },
+                json: { json(responses.map { ($0, $1.goJSON) }, "HashKV") },
+                table: { FramedTable.text(header, rows) })
             if let failure { throw CommandError(v3: failure.description) }
         }
 
@@ -195,18 +186,14 @@ extension V3 {
 extension V3.Invocation {
     /// Returns a client for the configured endpoints or, with `--cluster`, for those that the members publish.
     func selectedEndpoints() async throws -> V3.Client {
-        let client = try await connect()
+        var client = try await connect()
         guard flags.bool("cluster") else { return client }
-        let members: Etcdserverpb_MemberListResponse
         do {
-            members = try await client.call(.memberList)
+            let urls = try await client.call(.memberList).members.flatMap(\.clientUrls)
+            client.endpoints = try urls.map { try Self.endpoint($0, scheme: options.scheme) }
         } catch let failure as V3.CallError {
             throw CommandError(v3: "failed to fetch endpoints from etcd cluster member list: \(failure)")
         }
-        let urls = members.members.flatMap { $0.clientUrls }
-        var clusterClient = self.client(
-            try urls.map { url throws(CommandError) in try Self.endpoint(url, scheme: options.scheme) }, tls: options.tls)
-        clusterClient.base.token = client.token
-        return clusterClient
+        return client
     }
 }

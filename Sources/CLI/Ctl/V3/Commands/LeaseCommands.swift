@@ -1,3 +1,4 @@
+import EtcdClient
 import EtcdProto
 import FoundationEssentials
 import GoCompat
@@ -9,81 +10,65 @@ extension V3 {
         @Sendable static func grant(_ invocation: Invocation) async throws {
             guard invocation.arguments.count == 1 else { throw CommandError(usage: "lease grant command needs TTL argument") }
             let seconds = try Int64(parsing: invocation.arguments[0]) { CommandError(usage: "bad TTL (\($0))") }
-            let response = try await withErrorPrefix(prefix: "failed to grant lease") {
-                try await invocation.connect().call(.leaseGrant, .with { $0.ttl = seconds })
-            }
+            let response = try await call(
+                .leaseGrant, .with { $0.ttl = seconds }, with: invocation.connect(), prefix: "failed to grant lease")
             let (id, granted) = (response.id, response.ttl)
             try invocation.printer.print(
-                lease: response, simple: Lines("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s)"),
-                fields: Lines("\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(granted)"),
+                lease: response.header, simple: { $0.add("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s)") },
+                fields: ["\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(granted)"],
                 json: ["\"ID\":\(id)", "\"TTL\":\(granted)", "\"Error\":\(GoText.json(response.error))"])
         }
 
         @Sendable static func revoke(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw CommandError(usage: "lease revoke command needs 1 argument") }
-            let id = try id(invocation)
-            let response = try await withErrorPrefix(prefix: "failed to revoke lease") {
-                try await invocation.connect().call(.leaseRevoke, .with { $0.id = id })
-            }
-            try invocation.printer.print(done: response, "lease \(GoFormat.lease(id)) revoked")
+            let id = try id(invocation, "lease revoke command needs 1 argument")
+            let response = try await call(
+                .leaseRevoke, .with { $0.id = id }, with: invocation.connect(), prefix: "failed to revoke lease")
+            try invocation.printer.print(done: response, response.header, "lease \(GoFormat.lease(id)) revoked")
         }
 
         @Sendable static func timeToLive(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "lease timetolive command needs lease ID as argument")
-            }
-            let (id, wantsKeys) = (try id(invocation), invocation.flags.bool("keys"))
+            let id = try id(invocation, "lease timetolive command needs lease ID as argument")
+            let wantsKeys = invocation.flags.bool("keys")
             let request = Etcdserverpb_LeaseTimeToLiveRequest.with {
                 $0.id = id
                 $0.keys = wantsKeys
             }
-            let response = try await withConnectionErrorStatus { try await invocation.connect().call(.leaseTimeToLive, request) }
+            let response = try await call(.leaseTimeToLive, request, with: invocation.connect())
             let (remaining, granted) = (response.ttl, response.grantedTtl)
             let keys = response.keys.map { Array($0) }
-            var simple = Lines()
+            var line = Array("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s), remaining(\(remaining)s)".utf8)
             if granted == 0, remaining == -1 {
-                simple.add("lease \(GoFormat.lease(id)) already expired")
-            } else {
-                var line = Array("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s), remaining(\(remaining)s)".utf8)
-                if wantsKeys {
-                    line += Array(", attached keys([".utf8) + keys.joined(separator: Array(" ".utf8)) + Array("])".utf8)
-                }
-                simple.add(line)
+                line = Array("lease \(GoFormat.lease(id)) already expired".utf8)
+            } else if wantsKeys {
+                line += Array(", attached keys([".utf8) + keys.joined(separator: Array(" ".utf8)) + Array("])".utf8)
             }
-            var fields = Lines(
+            var fields = [
                 "\"ID\" : \(invocation.printer.text(ofLease: response.id))", "\"TTL\" : \(remaining)",
-                "\"GrantedTTL\" : \(granted)")
-            for key in keys { fields.add("\"Key\" : \(GoFormat.quoted(key))") }
+                "\"GrantedTTL\" : \(granted)",
+            ]
+            fields += keys.map { "\"Key\" : \(GoFormat.quoted($0))" }
             let list =
                 keys.isEmpty ? "null" : "[" + response.keys.map { "\"\($0.base64EncodedString())\"" }.joined(separator: ",") + "]"
             try invocation.printer.print(
-                lease: response, simple: simple, fields: fields,
+                lease: response.header, simple: { $0.add(line) }, fields: fields,
                 json: ["\"id\":\(response.id)", "\"ttl\":\(remaining)", "\"granted-ttl\":\(granted)", "\"keys\":\(list)"])
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
-            let response = try await withConnectionErrorStatus { try await invocation.connect().call(.leases) }
+            let response = try await call(.leases, .init(), with: invocation.connect())
             let ids = response.leases.map { $0.id }
-            var (simple, fields) = (Lines("found \(ids.count) leases"), Lines())
-            for id in ids {
-                simple.add(GoFormat.lease(id))
-                fields.add("\"ID\" : \(invocation.printer.text(ofLease: id))")
-            }
+            let rows = [["found \(ids.count) leases"]] + ids.map { [GoFormat.lease($0)] }
+            let fields = ids.map { "\"ID\" : \(invocation.printer.text(ofLease: $0))" }
             try invocation.printer.print(
-                lease: response, simple: simple, fields: fields,
+                lease: response.header, simple: { $0.add(rows: rows) }, fields: fields,
                 json: ["\"leases\":[" + ids.map { "{\"id\":\($0)}" }.joined(separator: ",") + "]"])
         }
 
         @Sendable static func keepAlive(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "lease keep-alive command needs lease ID as argument")
-            }
-            let id = try id(invocation)
+            let id = try id(invocation, "lease keep-alive command needs lease ID as argument")
             let client = try await invocation.connect()
             while true {
-                let response = try await withConnectionErrorStatus {
-                    try await client.call(.leaseKeepAlive, .with { $0.id = id })
-                }
+                let response = try await call(.leaseKeepAlive, .with { $0.id = id }, with: client)
                 let seconds = response.ttl
                 guard seconds > 0 else {
                     if invocation.flags.bool("once") {
@@ -95,34 +80,28 @@ extension V3 {
                     return
                 }
                 try invocation.printer.print(
-                    lease: response, simple: Lines("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))"),
-                    fields: Lines("\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(seconds)"),
+                    lease: response.header, simple: { $0.add("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))") },
+                    fields: ["\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(seconds)"],
                     json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
                 if invocation.flags.bool("once") { return }
                 try await Task.sleep(for: Session.renewalInterval(seconds: seconds))
             }
         }
 
-        private static func id(_ invocation: Invocation) throws(CommandError) -> Int64 {
-            try Int64(parsing: invocation.arguments[0], radix: 16) {
+        private static func id(_ invocation: Invocation, _ usage: String) throws(CommandError) -> Int64 {
+            try Int64(parsing: invocation.singleArgument(usage), radix: 16) {
                 CommandError(usage: "bad lease ID arg (\($0)), expecting ID in Hex")
             }
         }
 
-        private static func withErrorPrefix<Response>(prefix text: String, _ body: () async throws -> Response) async throws
-            -> Response
-        {
+        /// A failure without a `prefix` has the exit status of a bad connection, as in etcdctl.
+        private static func call<Request, Response>(
+            _ method: RPC<Request, Response>, _ request: Request, with client: Client, prefix: String? = nil
+        ) async throws -> Response {
             do {
-                return try await body()
+                return try await client.call(method, request)
             } catch let failure as CallError {
-                throw CommandError(v3: "\(text) (\(failure))")
-            }
-        }
-
-        private static func withConnectionErrorStatus<Response>(_ body: () async throws -> Response) async throws -> Response {
-            do {
-                return try await body()
-            } catch let failure as CallError {
+                if let prefix { throw CommandError(v3: "\(prefix) (\(failure))") }
                 throw CommandError(v3: failure.description, status: CommandError.badConnection)
             }
         }
@@ -131,13 +110,16 @@ extension V3 {
 
 extension V3.Printer {
     /// Prints a lease response as etcdctl does: JSON has the header's fields inline, and protobuf has only the header.
-    fileprivate func print(lease response: some V3.PrintableResponse, simple: V3.Lines, fields: V3.Lines, json: [String])
+    fileprivate func print(lease header: Etcdserverpb_ResponseHeader, simple: Writer, fields: [String], json: [String])
         throws(CommandError)
     {
         try print(
-            Renderers(
-                simple: { simple }, fields: { Self.joined(self.fields(ofHeader: response.header), fields) },
-                json: { "{" + ([response.header.goJSONMembers].compactMap { $0 } + json).joined(separator: ",") + "}" },
-                protobuf: { response.header.protobuf }))
+            simple: simple,
+            fields: { lines in
+                addFields(header, to: &lines)
+                for field in fields { lines.add(field) }
+            },
+            json: { "{" + ([header.goJSONMembers].compactMap { $0 } + json).joined(separator: ",") + "}" },
+            protobuf: { header.protobuf })
     }
 }

@@ -12,13 +12,13 @@ extension V3 {
         }
 
         @Sendable static func alarms(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw CommandError(usage: "alarm list command accepts no arguments") }
+            try invocation.requireArguments(0, "alarm list command accepts no arguments")
             try printAlarms(try await invocation.connect().call(.alarm), invocation)
         }
 
         /// Disarms the alarms one at a time, because the API cannot disarm all at once.
         @Sendable static func disarm(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw CommandError(usage: "alarm disarm command accepts no arguments") }
+            try invocation.requireArguments(0, "alarm disarm command accepts no arguments")
             let client = try await invocation.connect()
             // As in etcd's client, the merged response has no header.
             var disarmed = Etcdserverpb_AlarmResponse()
@@ -37,21 +37,18 @@ extension V3 {
             let alarms = response.alarms.map { ($0.memberID, name(of: $0.alarm)) }
             try invocation.printer.print(
                 response,
-                simple: {
-                    var lines = Lines()
+                simple: { lines in
                     for (member, name) in alarms {
                         lines.add(member == 0 ? "alarm:\(name) " : "memberID:\(member) alarm:\(name) ")
                     }
-                    return lines
                 },
-                fields: {
-                    var lines = Lines()
+                fields: { lines in
+                    invocation.printer.addFields(response.header, to: &lines)
                     for (member, name) in alarms {
                         lines.add("\"MemberID\" : \(invocation.printer.text(ofID: member))")
                         lines.add("\"AlarmType\" : \(name)")
                         lines.add("")
                     }
-                    return lines
                 })
         }
 
@@ -86,8 +83,7 @@ extension V3 {
                 let response = try await member.call(.moveLeader, .with { $0.targetID = target })
                 return try invocation.printer.print(
                     response,
-                    simple: { Lines("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") },
-                    fields: nil)
+                    simple: { $0.add("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") })
             }
             throw CommandError(usage: "no leader endpoint given at [\(client.endpoints.map(\.text).joined(separator: " "))]")
         }

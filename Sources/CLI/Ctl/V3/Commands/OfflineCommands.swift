@@ -11,13 +11,12 @@ extension V3 {
             let found = try SavedSnapshot(invocation.arguments[0]).hash(revision: invocation.flags.int("rev"))
             let row = ["\(found.hash)", "\(found.revision)", "\(found.compacted)"]
             try invocation.printer.print(
-                Printer.Renderers(
-                    simple: { Lines([row]) },
-                    fields: {
-                        Lines("\"Hash\" : \(row[0])", "\"Hash revision\" : \(row[1])", "\"Compact revision\" : \(row[2])")
-                    },
-                    json: { "{\"hash\":\(row[0]),\"hashRevision\":\(row[1]),\"compactRevision\":\(row[2])}" },
-                    table: { FramedTable.text(["hash", "hash revision", "compact revision"], [row]) }))
+                simple: { $0.add(rows: [row]) },
+                fields: {
+                    $0.add("\"Hash\" : \(row[0])", "\"Hash revision\" : \(row[1])", "\"Compact revision\" : \(row[2])")
+                },
+                json: { "{\"hash\":\(row[0]),\"hashRevision\":\(row[1]),\"compactRevision\":\(row[2])}" },
+                table: { FramedTable.text(["hash", "hash revision", "compact revision"], [row]) })
         }
 
         @Sendable static func defragment(_ invocation: Invocation) async throws {

@@ -9,14 +9,14 @@ extension V3 {
     enum RoleCommands {
         @Sendable static func add(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role add command requires role name as its argument")
-            try invocation.printer.print(
-                done: await invocation.connect().call(.roleAdd, .with { $0.name = name }), "Role \(name) created")
+            let response = try await invocation.connect().call(.roleAdd, .with { $0.name = name })
+            try invocation.printer.print(done: response, response.header, "Role \(name) created")
         }
 
         @Sendable static func delete(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("role delete command requires role name as its argument")
-            try invocation.printer.print(
-                done: await invocation.connect().call(.roleDelete, .with { $0.role = name }), "Role \(name) deleted")
+            let response = try await invocation.connect().call(.roleDelete, .with { $0.role = name })
+            try invocation.printer.print(done: response, response.header, "Role \(name) deleted")
         }
 
         @Sendable static func get(_ invocation: Invocation) async throws {
@@ -26,11 +26,14 @@ extension V3 {
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw CommandError(usage: "role list command requires no arguments") }
+            try invocation.requireArguments(0, "role list command requires no arguments")
             let response = try await invocation.connect().call(.roleList)
             try invocation.printer.print(
-                response, simple: { Lines(response.roles.map { [SafeText.escaped($0.utf8)] }) },
-                fields: { Lines("\"Roles\" :" + response.roles.map { " " + GoFormat.quoted($0) }.joined()) })
+                response, simple: { $0.add(rows: response.roles.map { [SafeText.escaped($0.utf8)] }) },
+                fields: { lines in
+                    invocation.printer.addFields(response.header, to: &lines)
+                    lines.add("\"Roles\" :" + response.roles.map { " " + GoFormat.quoted($0) }.joined())
+                })
         }
 
         @Sendable static func grantPermission(_ invocation: Invocation) async throws {
@@ -50,7 +53,7 @@ extension V3 {
                 $0.perm.rangeEnd = Data(range.end)
             }
             let response = try await invocation.connect().call(.roleGrantPermission, request)
-            try invocation.printer.print(done: response, "Role \(arguments[0]) updated")
+            try invocation.printer.print(done: response, response.header, "Role \(arguments[0]) updated")
         }
 
         @Sendable static func revokePermission(_ invocation: Invocation) async throws {
@@ -68,7 +71,8 @@ extension V3 {
             let (key, end) = (arguments[1], String(decoding: range.end, as: UTF8.self))
             let subject =
                 end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
-            try invocation.printer.print(done: response, "Permission of \(subject) is revoked from role \(arguments[0])")
+            try invocation.printer.print(
+                done: response, response.header, "Permission of \(subject) is revoked from role \(arguments[0])")
         }
 
         private static func range(_ flags: ParsedFlags, _ keys: [[UInt8]]) throws(CommandError) -> KeyRange {
@@ -94,28 +98,24 @@ extension V3.Printer {
         let permissions = response.perm
         try print(
             response,
-            simple: {
-                var lines = V3.Lines("Role \(name)")
+            simple: { lines in
+                lines.add("Role \(name)")
                 // Each section excludes one permission type; READWRITE appears in both.
-                for (title, excludedType) in [("KV Read:", .write), ("KV Write:", .read)]
-                    as [(String, Authpb_Permission.TypeEnum)]
-                {
+                for (title, excludedType) in [("KV Read:", Authpb_Permission.TypeEnum.write), ("KV Write:", .read)] {
                     lines.add(title)
                     for permission in permissions where permission.permType != excludedType {
                         lines.add(SafeText.printable(bytes: Self.line(permission)))
                     }
                 }
-                return lines
             },
-            fields: {
-                var lines = V3.Lines()
+            fields: { lines in
+                addFields(response.header, to: &lines)
                 for permission in permissions {
                     // Two spaces, as in etcdctl.
                     lines.add("\"PermType\" :  \(permission.permType.name)")
                     lines.add("\"Key\" : \(GoFormat.quoted(Array(permission.key)))")
                     lines.add("\"RangeEnd\" : \(GoFormat.quoted(Array(permission.rangeEnd)))")
                 }
-                return lines
             })
     }
 

@@ -13,8 +13,7 @@ extension V3 {
         private static let digestBytes = 32
 
         @Sendable static func save(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw CommandError(usage: "snapshot save expects one argument") }
-            let path = invocation.arguments[0]
+            let path = try invocation.singleArgument("snapshot save expects one argument")
             let client = try await invocation.connect()
             guard client.endpoints.count == 1 else {
                 throw CommandError(
@@ -129,28 +128,23 @@ extension V3 {
         }
 
         @Sendable static func status(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "snapshot status requires exactly one argument")
-            }
+            let path = try invocation.singleArgument("snapshot status requires exactly one argument")
             let found = try withExtendedLifetime(invocation.console.progress("verifying the snapshot")) {
-                try SavedSnapshot(invocation.arguments[0]).status()
+                try SavedSnapshot(path).status()
             }
             let (hash, revision, keys, bytes) = (found.hash, found.revision, found.keys, Int64(found.bytes))
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
-                Printer.Renderers(
-                    simple: { Lines([row]) },
-                    fields: {
-                        Lines("\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)")
-                    },
-                    json: { "{\"hash\":\(hash),\"revision\":\(revision),\"totalKey\":\(keys),\"totalSize\":\(bytes)}" },
-                    table: { FramedTable.text(["hash", "revision", "total keys", "total size"], [row]) }))
+                simple: { $0.add(rows: [row]) },
+                fields: {
+                    $0.add("\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)")
+                },
+                json: { "{\"hash\":\(hash),\"revision\":\(revision),\"totalKey\":\(keys),\"totalSize\":\(bytes)}" },
+                table: { FramedTable.text(["hash", "revision", "total keys", "total size"], [row]) })
         }
 
         @Sendable static func restore(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "snapshot restore requires exactly one argument")
-            }
+            let path = try invocation.singleArgument("snapshot restore requires exactly one argument")
             let flags = invocation.flags
             let name = flags.string("name")
             let urls = flags.string("initial-advertise-peer-urls").split(separator: ",").map(String.init)
@@ -169,7 +163,6 @@ extension V3 {
             plan.skipsDigest = flags.bool("skip-hash-check")
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.optionalString("data-dir") ?? name + ".etcd"
-            let path = invocation.arguments[0]
             let builder = try DirectoryBuilder(directory)
             let snapshot = try SavedSnapshot(path, scratchParent: builder.scratch)
             guard plan.skipsDigest || !snapshot.lacksDigest else {

@@ -7,9 +7,7 @@ import GoCompat
 extension V3 {
     enum TransactionCommand {
         @Sendable static func run(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else {
-                throw CommandError(usage: "txn command does not accept argument")
-            }
+            try invocation.requireArguments(0, "txn command does not accept argument")
             let client = try await invocation.connect()
             func readSection<Item>(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Item) throws -> [Item] {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }

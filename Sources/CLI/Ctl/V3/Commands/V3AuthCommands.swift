@@ -6,9 +6,7 @@ import SwiftProtobuf
 extension V3 {
     enum AuthCommands {
         @Sendable static func enable(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else {
-                throw CommandError(usage: "auth enable command does not accept any arguments")
-            }
+            try invocation.requireArguments(0, "auth enable command does not accept any arguments")
             let client = try await invocation.connect()
             do {
                 _ = try await client.call(.authEnable)
@@ -26,25 +24,20 @@ extension V3 {
         }
 
         @Sendable static func disable(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else {
-                throw CommandError(usage: "auth disable command does not accept any arguments")
-            }
+            try invocation.requireArguments(0, "auth disable command does not accept any arguments")
             _ = try await invocation.connect().call(.authDisable)
             invocation.console.line("Authentication Disabled")
         }
 
         @Sendable static func status(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else {
-                throw CommandError(usage: "auth status command does not accept any arguments")
-            }
+            try invocation.requireArguments(0, "auth status command does not accept any arguments")
             let response = try await invocation.connect().call(.authStatus)
-            let lines = {
-                Lines("Authentication Status: \(response.enabled)", "AuthRevision: \(response.authRevision)")
-            }
             try invocation.printer.print(
-                response, simple: lines,
-                fields: {
-                    Lines("\"Enabled\" : \(response.enabled)", "\"AuthRevision\" : \(response.authRevision)")
+                response,
+                simple: { $0.add("Authentication Status: \(response.enabled)", "AuthRevision: \(response.authRevision)") },
+                fields: { lines in
+                    invocation.printer.addFields(response.header, to: &lines)
+                    lines.add("\"Enabled\" : \(response.enabled)", "\"AuthRevision\" : \(response.authRevision)")
                 })
         }
     }
@@ -72,13 +65,13 @@ extension V3 {
                 $0.options.noPassword = flags.bool("no-password")
             }
             let response = try await invocation.connect().call(.userAdd, request)
-            try invocation.printer.print(done: response, "User \(name) created")
+            try invocation.printer.print(done: response, response.header, "User \(name) created")
         }
 
         @Sendable static func delete(_ invocation: Invocation) async throws {
             let name = try invocation.singleArgument("user delete command requires user name as its argument")
-            try invocation.printer.print(
-                done: await invocation.connect().call(.userDelete, .with { $0.name = name }), "User \(name) deleted")
+            let response = try await invocation.connect().call(.userDelete, .with { $0.name = name })
+            try invocation.printer.print(done: response, response.header, "User \(name) deleted")
         }
 
         @Sendable static func get(_ invocation: Invocation) async throws {
@@ -88,7 +81,7 @@ extension V3 {
             guard invocation.flags.bool("detail") else {
                 return try invocation.printer.print(
                     response,
-                    simple: { Lines("User: \(name)", "Roles:" + response.roles.map { " " + $0 }.joined()) }, fields: nil)
+                    simple: { $0.add("User: \(name)", "Roles:" + response.roles.map { " " + $0 }.joined()) })
             }
             invocation.console.safeLine("User: \(name)")
             for role in response.roles {
@@ -99,10 +92,10 @@ extension V3 {
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else { throw CommandError(usage: "user list command requires no arguments") }
+            try invocation.requireArguments(0, "user list command requires no arguments")
             let response = try await invocation.connect().call(.userList)
             try invocation.printer.print(
-                response, simple: { Lines(response.users.map { [SafeText.escaped($0.utf8)] }) }, fields: nil)
+                response, simple: { $0.add(rows: response.users.map { [SafeText.escaped($0.utf8)] }) })
         }
 
         @Sendable static func changePassword(_ invocation: Invocation) async throws {
@@ -113,33 +106,29 @@ extension V3 {
                 $0.password = password
             }
             let response = try await invocation.connect().call(.userChangePassword, request)
-            try invocation.printer.print(done: response, "Password updated")
+            try invocation.printer.print(done: response, response.header, "Password updated")
         }
 
         @Sendable static func grantRole(_ invocation: Invocation) async throws {
             let names = invocation.arguments
-            guard names.count == 2 else {
-                throw CommandError(usage: "user grant command requires user name and role name as its argument")
-            }
+            try invocation.requireArguments(2, "user grant command requires user name and role name as its argument")
             let request = Etcdserverpb_AuthUserGrantRoleRequest.with {
                 $0.user = names[0]
                 $0.role = names[1]
             }
             let response = try await invocation.connect().call(.userGrantRole, request)
-            try invocation.printer.print(done: response, "Role \(names[1]) is granted to user \(names[0])")
+            try invocation.printer.print(done: response, response.header, "Role \(names[1]) is granted to user \(names[0])")
         }
 
         @Sendable static func revokeRole(_ invocation: Invocation) async throws {
             let names = invocation.arguments
-            guard names.count == 2 else {
-                throw CommandError(usage: "user revoke-role requires user name and role name as its argument")
-            }
+            try invocation.requireArguments(2, "user revoke-role requires user name and role name as its argument")
             let request = Etcdserverpb_AuthUserRevokeRoleRequest.with {
                 $0.name = names[0]
                 $0.role = names[1]
             }
             let response = try await invocation.connect().call(.userRevokeRole, request)
-            try invocation.printer.print(done: response, "Role \(names[1]) is revoked from user \(names[0])")
+            try invocation.printer.print(done: response, response.header, "Role \(names[1]) is revoked from user \(names[0])")
         }
 
         /// Prompts twice without echo or, with `--interactive=false`, reads the first word of stdin.
@@ -159,12 +148,5 @@ extension V3 {
             guard password == confirmation else { throw CommandError(usage: "given passwords are different") }
             return password
         }
-    }
-}
-
-extension V3.Invocation {
-    func singleArgument(_ usage: String) throws(CommandError) -> String {
-        guard arguments.count == 1 else { throw CommandError(usage: usage) }
-        return arguments[0]
     }
 }

@@ -30,30 +30,28 @@ extension V3 {
                 }
                 printer.printsValuesOnly = true
             }
-            if flags.bool("count-only") {
-                // etcdctl prints the count only in the `fields` format.
-                guard printer.format == .fields else {
-                    throw CommandError(usage: "--count-only is only for `--write-out=fields`")
-                }
+            // etcdctl prints the count only in the `fields` format.
+            if flags.bool("count-only"), printer.format != .fields {
+                throw CommandError(usage: "--count-only is only for `--write-out=fields`")
             }
             try printer.print(range: response)
         }
 
         @Sendable static func put(_ invocation: Invocation) async throws {
             let request = try putRequest(invocation.flags, invocation.operands, input: invocation.console.readInput)
-            try invocation.printer.print(put: await invocation.connect().call(.put, request))
+            let response = try await invocation.connect().call(.put, request)
+            try invocation.printer.print(response, as: .responsePut(response))
         }
 
         @Sendable static func del(_ invocation: Invocation) async throws {
             let request = try deleteRequest(invocation.flags, invocation.operands)
-            try invocation.printer.print(deletion: await invocation.connect().call(.deleteRange, request))
+            let response = try await invocation.connect().call(.deleteRange, request)
+            try invocation.printer.print(response, as: .responseDeleteRange(response))
         }
 
         @Sendable static func compact(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "compaction command needs 1 argument")
-            }
-            let revision = try Int64(parsing: invocation.arguments[0]) { CommandError(v3: $0) }
+            let text = try invocation.singleArgument("compaction command needs 1 argument")
+            let revision = try Int64(parsing: text) { CommandError(v3: $0) }
             let request = Etcdserverpb_CompactionRequest.with {
                 $0.revision = revision
                 $0.physical = invocation.flags.bool("physical")
@@ -169,10 +167,6 @@ extension V3 {
             return choice
         }
     }
-}
-
-extension V3.Invocation {
-    var operands: [[UInt8]] { arguments.map { Array($0.utf8) } }
 }
 
 extension FixedWidthInteger where Self: Sendable {

@@ -19,23 +19,21 @@ extension V3 {
                 ]
             }
             try invocation.printer.print(
-                Printer.Renderers(
-                    simple: { Lines(rows) },
-                    fields: {
-                        var lines = invocation.printer.fields(ofHeader: response.header)
-                        for member in members {
-                            lines.add("\"ID\" : \(invocation.printer.text(ofID: member.id))")
-                            lines.add("\"Name\" : \(GoFormat.quoted(member.name))")
-                            for url in member.peerUrls { lines.add("\"PeerURL\" : \(GoFormat.quoted(url))") }
-                            for url in member.clientUrls { lines.add("\"ClientURL\" : \(GoFormat.quoted(url))") }
-                            lines.add("\"IsLearner\" : \(member.isLearner)")
-                            lines.add("")
-                        }
-                        return lines
-                    },
-                    json: { invocation.printer.isHexadecimal ? hexJSON(response, invocation.options.release) : response.goJSON },
-                    protobuf: { response.protobuf },
-                    table: { FramedTable.text(["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"], rows) }))
+                simple: { $0.add(rows: rows) },
+                fields: { lines in
+                    invocation.printer.addFields(response.header, to: &lines)
+                    for member in members {
+                        lines.add("\"ID\" : \(invocation.printer.text(ofID: member.id))")
+                        lines.add("\"Name\" : \(GoFormat.quoted(member.name))")
+                        for url in member.peerUrls { lines.add("\"PeerURL\" : \(GoFormat.quoted(url))") }
+                        for url in member.clientUrls { lines.add("\"ClientURL\" : \(GoFormat.quoted(url))") }
+                        lines.add("\"IsLearner\" : \(member.isLearner)")
+                        lines.add("")
+                    }
+                },
+                json: { invocation.printer.isHexadecimal ? hexJSON(response, invocation.options.release) : response.goJSON },
+                protobuf: { response.protobuf },
+                table: { FramedTable.text(["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"], rows) })
         }
 
         /// The output of `--hex -w json`, for programs such as jq that round 64-bit numbers.
@@ -68,10 +66,7 @@ extension V3 {
             }
             let response = try await invocation.connect().call(.memberAdd, request)
             let id = response.member.id
-            try invocation.printer.print(
-                response,
-                simple: { Lines("Member \(padded(id)) added to cluster \(padded(response.header.clusterID))") },
-                fields: nil)
+            try printChange(response, response.header, of: id, "added to", invocation)
             guard invocation.printer.format == .simple else { return }
             let cluster = response.members.flatMap { member in
                 member.peerUrls.map { "\(member.id == id ? name : member.name)=\($0)" }
@@ -88,30 +83,31 @@ extension V3 {
 
         @Sendable static func remove(_ invocation: Invocation) async throws {
             let id = try id(invocation)
-            try printChange(
-                await invocation.connect().call(.memberRemove, .with { $0.id = id }), of: id, "removed from", invocation)
+            let response = try await invocation.connect().call(.memberRemove, .with { $0.id = id })
+            try printChange(response, response.header, of: id, "removed from", invocation)
         }
 
         @Sendable static func promote(_ invocation: Invocation) async throws {
             let id = try id(invocation)
-            try printChange(
-                await invocation.connect().call(.memberPromote, .with { $0.id = id }), of: id, "promoted in", invocation)
+            let response = try await invocation.connect().call(.memberPromote, .with { $0.id = id })
+            try printChange(response, response.header, of: id, "promoted in", invocation)
         }
 
         @Sendable static func update(_ invocation: Invocation) async throws {
             var request = Etcdserverpb_MemberUpdateRequest()
             request.id = try id(invocation)
             request.peerUrls = try peerURLs(invocation)
-            try printChange(await invocation.connect().call(.memberUpdate, request), of: request.id, "updated in", invocation)
+            let response = try await invocation.connect().call(.memberUpdate, request)
+            try printChange(response, response.header, of: request.id, "updated in", invocation)
         }
 
         private static func printChange(
-            _ response: some PrintableResponse, of id: UInt64, _ participle: String, _ invocation: Invocation
+            _ response: some Message, _ header: Etcdserverpb_ResponseHeader, of id: UInt64, _ participle: String,
+            _ invocation: Invocation
         ) throws {
             try invocation.printer.print(
                 response,
-                simple: { Lines("Member \(padded(id)) \(participle) cluster \(padded(response.header.clusterID))") },
-                fields: nil)
+                simple: { $0.add("Member \(padded(id)) \(participle) cluster \(padded(header.clusterID))") })
         }
 
         private static func id(_ invocation: Invocation) throws(CommandError) -> UInt64 {
@@ -134,13 +130,5 @@ extension V3 {
             let digits = GoFormat.hex(id)
             return String(repeating: " ", count: max(16 - digits.count, 0)) + digits
         }
-    }
-}
-
-extension V3.Lines {
-    /// One line per row, with the cells separated by a comma and a space.
-    init(_ rows: [[String]]) {
-        self.init()
-        for row in rows { add(row.joined(separator: ", ")) }
     }
 }

@@ -5,14 +5,11 @@ extension V3 {
     struct Lines: Equatable, Sendable {
         private(set) var bytes: [UInt8] = []
 
-        init() {}
-
-        init(_ lines: String...) { for line in lines { add(line) } }
+        init(_ write: Printer.Writer) { write(&self) }
 
         /// Text may have names that a client has chosen, so it is made safe for a terminal.
-        mutating func add(_ line: String) {
-            bytes += SafeText.printable(line).utf8
-            bytes.append(UInt8(ascii: "\n"))
+        mutating func add(_ lines: String...) {
+            for line in lines { add(Array(SafeText.printable(line).utf8)) }
         }
 
         mutating func add(_ line: [UInt8]) {
@@ -20,7 +17,10 @@ extension V3 {
             bytes.append(UInt8(ascii: "\n"))
         }
 
-        mutating func add(_ lines: Lines) { bytes += lines.bytes }
+        /// Adds one line per row, with the cells separated by a comma and a space.
+        mutating func add(rows: [[String]]) {
+            for row in rows { add(row.joined(separator: ", ")) }
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 import EtcdProto
 import GoCompat
+import SwiftProtobuf
 
 extension V3 {
     /// Prints responses in the format that `--write-out` selects.
@@ -14,47 +15,30 @@ extension V3 {
         var printsValuesOnly = false
         let console: Console
 
-        /// One renderer per output format. Nil means that the response does not support the format, as in etcdctl.
-        struct Renderers {
-            var simple: () -> Lines
-            var fields: (() -> Lines)?
-            var json: (() -> String)?
-            var protobuf: (() -> [UInt8])?
-            var table: (() -> String)?
-        }
+        typealias Writer = (inout Lines) -> Void
 
-        func print(_ renderers: Renderers) throws(CommandError) {
+        /// Takes one renderer per output format. Nil means that the response does not support the format, as in etcdctl.
+        func print(
+            simple: Writer, fields: Writer?, json: () -> String, protobuf: (() -> [UInt8])? = nil, table: (() -> String)? = nil
+        ) throws(CommandError) {
             switch format {
-            case .simple: return console.write(renderers.simple().bytes)
-            case .fields: if let fields = renderers.fields { return console.write(fields().bytes) }
-            case .json:
-                if let json = renderers.json { return console.style.isTerminal ? console.safeLine(json()) : console.line(json()) }
-            case .protobuf: if let protobuf = renderers.protobuf { return console.write(protobuf()) }
-            case .table: if let table = renderers.table { return console.out(table()) }
+            case .simple: return console.write(Lines(simple).bytes)
+            case .fields: if let fields { return console.write(Lines(fields).bytes) }
+            case .json: return console.style.isTerminal ? console.safeLine(json()) : console.line(json())
+            case .protobuf: if let protobuf { return console.write(protobuf()) }
+            case .table: if let table { return console.out(table()) }
             }
             throw CommandError(v3: "\(format) not supported as output format", status: CommandError.badFeature)
         }
 
-        /// - Parameter fields: The fields that follow the header's; nil if the response does not support the `fields` format.
-        func print(
-            _ message: some PrintableResponse, simple: @escaping () -> Lines, fields: (() -> Lines)? = { Lines() }
-        ) throws(CommandError) {
-            try print(
-                Renderers(
-                    simple: simple,
-                    fields: fields.map { extraFields in { Self.joined(self.fields(ofHeader: message.header), extraFields()) } },
-                    json: { message.goJSON }, protobuf: { message.protobuf }))
+        /// Prints a response whose `json` and `protobuf` formats are those of its message.
+        func print(_ message: some Message, simple: Writer, fields: Writer? = nil) throws(CommandError) {
+            try print(simple: simple, fields: fields, json: { message.goJSON }, protobuf: { message.protobuf })
         }
 
         /// Prints a response that has only a header, with `line` as its simple format.
-        func print(done message: some PrintableResponse, _ line: String) throws(CommandError) {
-            try print(message, simple: { Lines(line) })
-        }
-
-        static func joined(_ first: Lines, _ second: Lines) -> Lines {
-            var lines = first
-            lines.add(second)
-            return lines
+        func print(done message: some Message, _ header: Etcdserverpb_ResponseHeader, _ line: String) throws(CommandError) {
+            try print(message, simple: { $0.add(line) }, fields: { addFields(header, to: &$0) })
         }
 
         /// The ID of a member or cluster in the `fields` format.
@@ -63,8 +47,8 @@ extension V3 {
         /// The ID of a lease in the `fields` format.
         func text(ofLease id: Int64) -> String { isHexadecimal ? GoFormat.hex(UInt64(bitPattern: id), width: 16) : "\(id)" }
 
-        func fields(ofHeader header: Etcdserverpb_ResponseHeader) -> Lines {
-            Lines(
+        func addFields(_ header: Etcdserverpb_ResponseHeader, to lines: inout Lines) {
+            lines.add(
                 "\"ClusterID\" : \(text(ofID: header.clusterID))", "\"MemberID\" : \(text(ofID: header.memberID))",
                 "\"Revision\" : \(header.revision)", "\"RaftTerm\" : \(header.raftTerm)")
         }
