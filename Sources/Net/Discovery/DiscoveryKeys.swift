@@ -1,4 +1,3 @@
-import FoundationEssentials
 import GoCompat
 import HTTPTransport
 
@@ -65,21 +64,21 @@ struct DiscoveryKeys: DiscoveryRegistry {
     /// Returns when something below the directory may have changed after `index`.
     func waitForChange(after index: UInt64) async throws {
         let target = "?quorum=false&recursive=true&sorted=false&wait=true&waitIndex=\(index &+ 1)"
-        do throws(HTTPClientError) {
+        do {
             _ = try await send("GET", target, seconds: Self.watchTimeoutSeconds)
+        } catch HTTPClientError.timedOut(.total, _) {
+            // The caller rereads the state and watches again.
         } catch {
-            // The watch timed out. The caller rereads the state and watches again.
-            if case .timedOut(.total, _) = error { return }
-            throw DiscoveryOutage(reason: error.description)
+            throw DiscoveryOutage(reason: "\(error)")
         }
     }
 
     private func fetch(_ method: String, _ target: String, form: String? = nil) async throws -> (KeysResponse, index: UInt64) {
         let response: HTTPClientResponse
-        do throws(HTTPClientError) {
+        do {
             response = try await send(method, target, form: form, seconds: Self.requestTimeoutSeconds)
         } catch {
-            throw DiscoveryOutage(reason: error.description)
+            throw DiscoveryOutage(reason: "\(error)")
         }
         guard response.status < 500 else { throw DiscoveryOutage(reason: "status \(response.status)") }
         guard let decoded = try? CheckedJSON.decode(KeysResponse.self, from: response.body) else {
@@ -93,20 +92,13 @@ struct DiscoveryKeys: DiscoveryRegistry {
 
     private func send(
         _ method: String, _ target: String, form: String? = nil, seconds: Int
-    ) async throws(HTTPClientError) -> HTTPClientResponse {
+    ) async throws -> HTTPClientResponse {
         var headers = HTTPClientHeaders()
         if form != nil { headers.append("Content-Type", "application/x-www-form-urlencoded") }
         let deadlines = HTTPClientDeadlines(connect: .seconds(Self.requestTimeoutSeconds), total: .seconds(seconds))
         let request = HTTPClientRequest(
             method: method, url: directory.appending(target), headers: headers, body: form.map { Array($0.utf8) },
             deadlines: deadlines)
-        do {
-            return try await http.response(to: request, maxBodyBytes: Self.maxBodyBytes)
-        } catch let error as HTTPClientError {
-            throw error
-        } catch {
-            // The task was cancelled, so the error is never reported.
-            throw .connectionBroken(reason: "\(error)")
-        }
+        return try await http.response(to: request, maxBodyBytes: Self.maxBodyBytes)
     }
 }

@@ -26,7 +26,9 @@ package struct DiscoveryToken: Sendable {
         maxBackoffExponent = 8
         do throws(HTTPClientError) {
             var url = try HTTPURL(parsing: text)
-            url = url.with(target: String(url.target.prefix { $0 != "?" }.trimmingSlashes))
+            var path = url.target.prefix { $0 != "?" }
+            while path.hasSuffix("/") { path.removeLast() }
+            url = url.with(target: String(path))
             if !proxy.isEmpty { url = try url.through(try HTTPURL(parsing: proxy.contains("://") ? proxy : "http://" + proxy)) }
             keys = DiscoveryKeys(directory: url, http: http)
         } catch {
@@ -59,7 +61,7 @@ package struct DiscoveryToken: Sendable {
     ///   - value: One or more `name=url`, comma separated.
     /// - Throws: `DiscoveryError`, `CancellationError`.
     package func join(_ id: String, value: String) async throws -> Registrations {
-        try await waitForMembers(LocalMember(id: id, value: value))
+        try await waitForMembers((id, value))
     }
 
     /// Waits until the cluster is complete, without registering.
@@ -67,12 +69,7 @@ package struct DiscoveryToken: Sendable {
     /// - Throws: `DiscoveryError`, `CancellationError`.
     package func members() async throws -> [String] { try await waitForMembers(nil).values }
 
-    private struct LocalMember {
-        let id: String
-        let value: String
-    }
-
-    private func waitForMembers(_ own: LocalMember?) async throws -> Registrations {
+    private func waitForMembers(_ own: (id: String, value: String)?) async throws -> Registrations {
         var progress = Progress(own: own?.id, log: log)
         var failures = 0
         var wasRegistered = false
@@ -119,13 +116,8 @@ private struct Progress {
     let own: String?
     let log: @Sendable (String) -> Void
     var isRegistered = false
-    private var known: Set<String> = []
-    private var count = -1
-
-    init(own: String?, log: @escaping @Sendable (String) -> Void) {
-        self.own = own
-        self.log = log
-    }
+    var known: Set<String> = []
+    var count = -1
 
     mutating func report(_ ids: [String], size: Int) {
         for id in ids where known.insert(id).inserted { log("found \(id == own ? "self" : "peer") \(id) in the cluster") }
@@ -136,13 +128,5 @@ private struct Progress {
             log("found \(ids.count) peer(s), waiting for \(size - ids.count) more")
         }
         count = ids.count
-    }
-}
-
-extension Substring {
-    fileprivate var trimmingSlashes: Substring {
-        var text = self
-        while text.hasSuffix("/") { text.removeLast() }
-        return text
     }
 }

@@ -39,7 +39,7 @@ package enum Etcdutl {
                 V3.CommandTable.snapshotRestore, V3.CommandTable.snapshotStatus,
                 .unsupported("save", "it needs a running server; run: etcdctl snapshot save FILE", status: CommandError.badUsage),
             ])),
-        Command(name: "version", usage: "Prints the version of etcdutl", action: .v3(version)),
+        V3.CommandTable.version(of: "etcdutl"),
         Command(
             name: "completion", usage: CommandTable.completion.usage, argumentsUsage: CommandTable.completion.argumentsUsage,
             action: .v2(completion)),
@@ -56,10 +56,6 @@ package enum Etcdutl {
             throw CommandError(v3: "required flag(s) \"data-dir\" not set")
         }
         try await BackupCommand.run(invocation)
-    }
-
-    @Sendable private static func version(_ invocation: V3.Invocation) async throws {
-        invocation.console.out(invocation.options.release.versionText(of: "etcdutl"))
     }
 
     @Sendable private static func completion(_ invocation: Invocation) async throws {

@@ -19,7 +19,7 @@ package struct EndpointURL: Sendable {
     /// The file of a Unix socket. `unix://name:1` is `name:1` in the working directory, as in etcd; `unix:///run/x` is `/run/x`,
     /// which etcd cannot express.
     package var socketPath: String? {
-        scheme.isSocketFile ? String(text.dropFirst(scheme.rawValue.count + 3)) : nil
+        scheme.isSocketFile ? hostAndPort : nil
     }
 
     /// `host:port` as it appears in log lines and messages.

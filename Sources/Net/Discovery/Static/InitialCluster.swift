@@ -60,7 +60,7 @@ package struct InitialCluster: Equatable, Sendable {
                 text: "couldn't find local name \(GoFormat.quoted(name)) in the initial cluster configuration")
         }
         if let advertised, let difference = Self.difference(advertised, local.peerURLs, resolve: resolve) {
-            try Self.throwMismatch(difference, local: local, advertised: advertised)
+            throw InitialClusterError(text: Self.mismatch(difference, local: local, advertised: advertised))
         }
         let all = members.flatMap(\.peerURLs)
         guard Set(all).count == all.count else {
@@ -68,28 +68,21 @@ package struct InitialCluster: Equatable, Sendable {
         }
     }
 
-    /// Throws an error that says which side lacks a URL. Like etcd, the last two messages print the advertised URLs on both
-    /// sides.
-    private static func throwMismatch(
-        _ difference: String, local: Member, advertised: [EndpointURL]
-    ) throws(InitialClusterError) {
+    /// Says which side lacks a URL. Like etcd, the last two messages print the advertised URLs on both sides.
+    private static func mismatch(_ difference: String, local: Member, advertised: [EndpointURL]) -> String {
         let ours = advertised.map(\.text).joined(separator: ",")
         let cluster = text([Member(name: local.name, peerURLs: advertised)])
         let unadvertised = local.peerURLs.filter { !advertised.contains($0) }
         if !unadvertised.isEmpty {
             let missing = text([Member(name: local.name, peerURLs: unadvertised)])
-            throw InitialClusterError(
-                text:
-                    "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(ours) (\(difference))"
-            )
+            return "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(ours) (\(difference))"
         }
         let unlisted = advertised.filter { !local.peerURLs.contains($0) }
         if !unlisted.isEmpty {
             let missing = unlisted.map(\.text).joined(separator: ",")
-            throw InitialClusterError(
-                text: "--initial-advertise-peer-urls has \(missing) but missing from --initial-cluster=\(cluster)")
+            return "--initial-advertise-peer-urls has \(missing) but missing from --initial-cluster=\(cluster)"
         }
-        throw InitialClusterError(text: "failed to resolve \(ours) to match --initial-cluster=\(cluster) (\(difference))")
+        return "failed to resolve \(ours) to match --initial-cluster=\(cluster) (\(difference))"
     }
 
     /// Describes how two URL lists differ; nil if they resolve to the same addresses. `http://node1:2380` equals the URL with

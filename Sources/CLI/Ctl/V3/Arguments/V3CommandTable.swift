@@ -5,8 +5,8 @@ extension V3 {
     enum CommandTable {
         static let commands: [Command] =
             [
-                get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version, lease, member, snapshot,
-                mirror,
+                get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version(of: "etcdctl"), lease,
+                member, snapshot, mirror,
                 lock, elect, auth, user,
                 role, check, DowngradeCommands.command, Ctl.CommandTable.completion,
                 .unsupported("diagnosis", "use the commands endpoint status, endpoint health and top instead"),
@@ -128,10 +128,10 @@ extension V3 {
             bool("progress-notify", "print the revision periodically while there are no events"),
         ]
 
-        private static let version = Command(name: "version", usage: "Prints the version of etcdctl", action: .v3(versionText))
-
-        @Sendable private static func versionText(_ invocation: Invocation) async throws {
-            invocation.console.out(invocation.options.release.versionText(of: "etcdctl"))
+        static func version(of program: String) -> Command {
+            Command(
+                name: "version", usage: "Prints the version of \(program)",
+                action: .v3 { $0.console.out($0.options.release.versionText(of: program)) })
         }
 
         private static let lease = Command(

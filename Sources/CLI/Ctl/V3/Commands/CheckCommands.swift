@@ -9,9 +9,7 @@ import Synchronization
 /// The `check` commands, which measure the cluster's performance and memory use.
 extension V3 {
     enum CheckCommands {
-        private static let models = [
-            "s": "s", "small": "s", "m": "m", "medium": "m", "l": "l", "large": "l", "xl": "xl", "xLarge": "xl",
-        ]
+        private static let abbreviations = ["small": "s", "medium": "m", "large": "l", "xLarge": "xl"]
         /// Puts per second and the number of clients, by workload.
         private static let rates = ["s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)]
         /// The number of keys and of clients, by workload.
@@ -115,7 +113,7 @@ extension V3 {
 
         private static func model(_ invocation: Invocation, _ models: [String: (Int, Int)]) throws(CommandError) -> (Int, Int) {
             let load = invocation.flags.string("load")
-            guard let model = Self.models[load].flatMap({ models[$0] }) else {
+            guard let model = models[abbreviations[load] ?? load] else {
                 throw CommandError(v3: "unknown load option \(load)", status: CommandError.badFeature)
             }
             return model

@@ -32,15 +32,9 @@ extension V3 {
             var environment = context.environment
             environment["ETCD_LOCK_KEY"] = environment["ETCD_LOCK_KEY"] ?? String(decoding: key, as: UTF8.self)
             environment["ETCD_LOCK_REV"] = environment["ETCD_LOCK_REV"] ?? String(revision)
-            let variables = environment
-            let backgroundTasks = Task {
-                await withTaskGroup(of: Void.self) { group in
-                    group.addTask { await context.waitForInterrupt() }
-                    group.addTask { try? await session.keepAlive() }
-                }
-            }
-            let reason = await ChildProcess.run(program, environment: variables)
-            backgroundTasks.cancel()
+            let backgroundTasks = [Task { await context.waitForInterrupt() }, Task { _ = try? await session.keepAlive() }]
+            let reason = await ChildProcess.run(program, environment: environment)
+            for task in backgroundTasks { task.cancel() }
             try await session.close()
             if let reason { throw CommandError(v3: reason) }
         }
@@ -59,11 +53,10 @@ extension V3 {
             guard arguments.count == 2 || listens else { throw CommandError(usage: "no proposal argument but -l not set") }
             guard arguments.count == 1 || !listens else { throw CommandError(usage: "proposal given but -l is set") }
             let client = try await invocation.connect()
-            if listens {
-                try await observe(arguments[0], client, invocation)
-            } else {
-                try await campaign(arguments, client, invocation)
-            }
+            guard listens else { return try await campaign(arguments, client, invocation) }
+            try await V3.race(
+                invocation.context.waitForInterrupt,
+                { try await printLeaderChanges(Array("\(arguments[0])/".utf8), client, invocation) })
         }
 
         private static func campaign(_ arguments: [String], _ client: Client, _ invocation: Invocation) async throws {
@@ -78,13 +71,6 @@ extension V3 {
                 try? await session.close()
                 throw error
             }
-        }
-
-        private static func observe(_ name: String, _ client: Client, _ invocation: Invocation) async throws {
-            let context = invocation.context
-            try await V3.race(
-                { await context.waitForInterrupt() },
-                { try await printLeaderChanges(Array("\(name)/".utf8), client, invocation) })
         }
 
         /// Prints each new leader, and each update of the leader's value.

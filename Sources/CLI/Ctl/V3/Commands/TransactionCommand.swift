@@ -35,11 +35,8 @@ extension V3 {
             guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }) else {
                 throw inputError("invalid txn request: \(text)")
             }
-            let parsed: ParsedWords
-            do throws(FlagError) {
-                parsed = try LongFlagParser(flags: command.flags).parse(
-                    words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
-            } catch {
+            let texts = words.dropFirst().map { String(decoding: $0, as: UTF8.self) }
+            guard let parsed = try? LongFlagParser(flags: command.flags).parse(texts) else {
                 throw inputError("invalid txn request: \(text)")
             }
             // Use the original bytes, because a key need not be valid UTF-8.

@@ -30,6 +30,21 @@ extension V3 {
                 }
             }
 
+            /// Runs as one of the concurrent watches of interactive mode. The task returns a job that resumes after the last event.
+            func runInBackground(_ invocation: Invocation, requestsProgress: Bool = false) -> Task<WatchJob, Never> {
+                Task {
+                    var job = self
+                    do {
+                        try await job.run(invocation, requestsProgress: requestsProgress)
+                    } catch let failure as CommandError {
+                        invocation.console.err(failure.text)
+                    } catch {
+                        // The task was cancelled.
+                    }
+                    return job
+                }
+            }
+
             private static func start(_ program: [String], _ event: Mvccpb_Event, revision: Int64, _ invocation: Invocation)
                 async throws
             {
@@ -40,43 +55,7 @@ extension V3 {
                 environment["ETCD_WATCH_KEY"] = GoFormat.quoted(Array(pair.key))
                 environment["ETCD_WATCH_VALUE"] = GoFormat.quoted(Array(pair.value))
                 if let reason = await ChildProcess.run(program, environment: environment) {
-                    let words = "[" + program.map { GoFormat.quoted($0) }.joined(separator: " ") + "]"
-                    throw CommandError(lines: "command \(words) error (\(reason))")
-                }
-            }
-        }
-
-        /// One of the concurrent watches of interactive mode.
-        private struct BackgroundWatch {
-            private let invocation: Invocation
-            private var task: Task<WatchJob, Never>
-
-            init(_ job: WatchJob, _ invocation: Invocation) {
-                self.invocation = invocation
-                task = Self.start(job, invocation, requestsProgress: false)
-            }
-
-            func cancel() { task.cancel() }
-
-            /// Restarts the watch after the last event received, with a progress request on the same stream. The progress
-            /// notification therefore follows all earlier events.
-            mutating func requestProgress() async {
-                task.cancel()
-                task = Self.start(await task.value, invocation, requestsProgress: true)
-            }
-
-            private static func start(_ job: WatchJob, _ invocation: Invocation, requestsProgress: Bool) -> Task<WatchJob, Never>
-            {
-                Task {
-                    var job = job
-                    do {
-                        try await job.run(invocation, requestsProgress: requestsProgress)
-                    } catch let failure as CommandError {
-                        invocation.console.err(failure.text)
-                    } catch {
-                        // The task was cancelled.
-                    }
-                    return job
+                    throw CommandError(lines: "command \(GoFormat.quoted(list: program)) error (\(reason))")
                 }
             }
         }
@@ -126,7 +105,7 @@ extension V3 {
         private static func runInteractively(_ invocation: Invocation) async throws {
             let client = try await invocation.connect()
             let console = invocation.console
-            var running: [BackgroundWatch] = []
+            var running: [Task<WatchJob, Never>] = []
             defer { for watch in running { watch.cancel() } }
             while true {
                 // Reading stdin blocks.
@@ -143,8 +122,13 @@ extension V3 {
                         console.errorLine("Invalid command \(line) (command type or key is not provided)")
                         continue
                     }
-                    running.append(BackgroundWatch(try makeJob(words, invocation, client), invocation))
-                case "progress": for index in running.indices { await running[index].requestProgress() }
+                    running.append(try makeJob(words, invocation, client).runInBackground(invocation))
+                case "progress":
+                    // Each watch restarts with the request on the same stream, so that the notification follows all earlier events.
+                    for (index, task) in running.enumerated() {
+                        task.cancel()
+                        running[index] = await task.value.runInBackground(invocation, requestsProgress: true)
+                    }
                 default: console.errorLine("Invalid command \(line) (only support watch)")
                 }
             }
