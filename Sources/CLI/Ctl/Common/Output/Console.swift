@@ -48,7 +48,7 @@ package struct Console: Sendable {
         Console(
             out: { writeOutput(Array($0.utf8)) },
             err: { write($0, to: STDERR_FILENO) },
-            readInput: readAll,
+            readInput: { readAll(from: STDIN_FILENO) },
             readPassword: readLineWithoutEcho,
             style: style,
             rawOut: { writeOutput($0) },
@@ -77,15 +77,16 @@ package struct Console: Sendable {
         return code
     }
 
-    private static func readAll() -> [UInt8] {
+    /// Returns nothing after a read error, so that a part of a value is never stored.
+    static func readAll(from descriptor: Int32) -> [UInt8] {
         var all: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 64 << 10)
         while true {
-            let count = chunk.withUnsafeMutableBytes { read(STDIN_FILENO, $0.baseAddress, $0.count) }
+            let count = chunk.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
             if count > 0 {
                 all += chunk.prefix(count)
             } else if count == 0 || errno != EINTR {
-                return all
+                return count == 0 ? all : []
             }
         }
     }
