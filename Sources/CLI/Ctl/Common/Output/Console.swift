@@ -1,7 +1,6 @@
 import Glibc
 import GoCompat
 import OperatorText
-import Presentation
 import Recovery
 
 /// The standard streams of a command. Tests substitute closures that collect the output.
@@ -20,6 +19,8 @@ package struct Console: Sendable {
     /// and does not read past the line.
     var readInputLine: @Sendable () -> [UInt8] = { [] }
 
+    /// Writes raw bytes to stdout.
+    func write(_ bytes: [UInt8]) { if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) } }
     package func line(_ text: String) { out(text + "\n") }
     /// For a line with names that a client has chosen.
     func safeLine(_ text: String) { line(SafeText.printable(text)) }
@@ -34,13 +35,20 @@ package struct Console: Sendable {
         return line.last == UInt8(ascii: "\n") ? line.dropLast() : nil
     }
 
+    /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
+    package func confirms(_ question: String) -> Bool {
+        err(question + " [y/N] ")
+        let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
+        return answer == "y" || answer == "yes"
+    }
+
     /// The process's own streams. Output is unbuffered, so that a reader sees each watch event immediately and a signal loses
     /// nothing.
     static func standard(style: OutputStyle) -> Console {
         Console(
             out: { writeOutput(Array($0.utf8)) },
             err: { write($0, to: STDERR_FILENO) },
-            readInput: readAll,
+            readInput: { readAll(from: STDIN_FILENO) },
             readPassword: readLineWithoutEcho,
             style: style,
             rawOut: { writeOutput($0) },
@@ -60,35 +68,25 @@ package struct Console: Sendable {
 
     /// Returns 0 on success, or `errno`.
     private static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let written = rest.withUnsafeBytes { systemWrite(descriptor, $0.baseAddress, $0.count) }
-            if written > 0 {
-                rest = rest.dropFirst(written)
-            } else if errno == EPIPE {
-                // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
-                signal(SIGPIPE, SIG_DFL)
-                raise(SIGPIPE)
-            } else if errno == EAGAIN {
-                // Another process that shares the pipe or terminal made it non-blocking.
-                var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-                _ = poll(&ready, 1, -1)
-            } else if errno != EINTR {
-                return errno
-            }
+        let code = Descriptor.write(bytes, to: descriptor)
+        if code == EPIPE {
+            // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
+            signal(SIGPIPE, SIG_DFL)
+            raise(SIGPIPE)
         }
-        return 0
+        return code
     }
 
-    private static func readAll() -> [UInt8] {
+    /// Returns nothing after a read error, so that a part of a value is never stored.
+    static func readAll(from descriptor: Int32) -> [UInt8] {
         var all: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 64 << 10)
         while true {
-            let count = chunk.withUnsafeMutableBytes { read(STDIN_FILENO, $0.baseAddress, $0.count) }
+            let count = chunk.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
             if count > 0 {
                 all += chunk.prefix(count)
             } else if count == 0 || errno != EINTR {
-                return all
+                return count == 0 ? all : []
             }
         }
     }
@@ -122,19 +120,5 @@ package struct Console: Sendable {
             write("\n", to: STDOUT_FILENO)
         }
         return readLine(strippingNewline: true)
-    }
-}
-
-/// `write(2)`, under a name that `Console.write` does not shadow.
-private func systemWrite(_ descriptor: Int32, _ bytes: UnsafeRawPointer?, _ count: Int) -> Int {
-    write(descriptor, bytes, count)
-}
-
-extension Console {
-    /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
-    package func confirms(_ question: String) -> Bool {
-        err(question + " [y/N] ")
-        let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
-        return answer == "y" || answer == "yes"
     }
 }

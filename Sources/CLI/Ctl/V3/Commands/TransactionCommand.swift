@@ -7,9 +7,7 @@ import GoCompat
 extension V3 {
     enum TransactionCommand {
         @Sendable static func run(_ invocation: Invocation) async throws {
-            guard invocation.arguments.isEmpty else {
-                throw CommandError(usage: "txn command does not accept argument")
-            }
+            try invocation.requireArguments(0, "txn command does not accept argument")
             let client = try await invocation.connect()
             func readSection<Item>(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Item) throws -> [Item] {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
@@ -37,11 +35,8 @@ extension V3 {
             guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }) else {
                 throw inputError("invalid txn request: \(text)")
             }
-            let parsed: ParsedWords
-            do throws(FlagError) {
-                parsed = try LongFlagParser(flags: command.flags).parse(
-                    words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
-            } catch {
+            let texts = words.dropFirst().map { String(decoding: $0, as: UTF8.self) }
+            guard let parsed = try? LongFlagParser(flags: command.flags).parse(texts) else {
                 throw inputError("invalid txn request: \(text)")
             }
             // Use the original bytes, because a key need not be valid UTF-8.
