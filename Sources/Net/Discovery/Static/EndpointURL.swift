@@ -39,8 +39,9 @@ extension EndpointURL: Hashable {
 }
 
 /// An invalid `EndpointURL`; `text` is etcd's message.
-package struct EndpointURLError: Error, Equatable {
+package struct EndpointURLError: Error, Equatable, CustomStringConvertible {
     package let text: String
+    package var description: String { text }
 }
 
 extension EndpointURL {

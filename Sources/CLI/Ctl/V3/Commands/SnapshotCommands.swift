@@ -114,9 +114,7 @@ extension V3 {
                     try store(buffered)
                     guard fsync(file) == 0 else { throw systemError(errno, "could not sync \(path).part") }
                     try verifyDigest(of: file)
-                    guard rename(path + ".part", path) == 0 else {
-                        throw systemError(errno, "could not rename \(path).part to \(path)")
-                    }
+                    try FileOperations.rename(path + ".part", to: path)
                     close(file)
                     self.file = nil
                 } else {

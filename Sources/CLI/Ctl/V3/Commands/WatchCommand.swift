@@ -39,7 +39,7 @@ extension V3 {
                     } catch let failure as CommandError {
                         invocation.console.err(failure.text)
                     } catch {
-                        // The task was cancelled.
+                        if !Task.isCancelled { invocation.console.errorLine("Error: \(error)") }
                     }
                     return job
                 }
