@@ -67,7 +67,7 @@ struct FlagTableTests {
     }
 
     @Test func documentListsEveryOptionWithItsOriginAndStatus() throws {
-        let expected = OptionTable.all.filter { $0.group != .legacy }.map { option in
+        let expected = OptionTable.all.filter { !OptionTable.legacyNames.contains($0.name) }.map { option in
             let origin = Self.current.contains(option.name) ? "3.7" : Self.removed.contains(option.name) ? "3.5, 3.6" : "no"
             let status =
                 switch option.support {

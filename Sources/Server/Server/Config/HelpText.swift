@@ -26,10 +26,9 @@ enum HelpText {
 
     static var flags: String {
         var text = ""
-        for group in Option.Group.allCases {
-            let rows = OptionTable.all.filter { $0.group == group && isListed($0) }
-            text += (text.isEmpty ? "" : "\n") + group.rawValue + ":\n"
-            for option in rows {
+        for group in OptionTable.groups {
+            text += (text.isEmpty ? "" : "\n") + group.title + ":\n"
+            for option in group.options where isListed(option) {
                 text += "  --\(option.name) '\(option.defaultValue)'\n    \(option.help)\(supportNote(option))\n"
             }
         }

@@ -44,43 +44,31 @@ struct Option: Sendable {
         case retired
     }
 
-    enum Group: String, CaseIterable, Sendable {
-        case member = "Member"
-        case clustering = "Clustering"
-        case history = "History and archive"
-        case limits = "Limits"
-        case security = "Security"
-        case logging = "Logging and monitoring"
-        case proxy = "v2 proxy"
-        case experimental = "Experimental and unsafe"
-        case legacy = "Flags of etcd 0.4.6"
-    }
-
     let name: String
     let kind: Kind
     /// In command-line syntax; empty if there is no default.
     let defaultValue: String
     let support: Support
-    let group: Group
     let help: String
 
-    init(
-        _ name: String, _ kind: Kind, _ defaultValue: String, _ support: Support = .supported, in group: Group,
-        _ help: String
-    ) {
+    init(_ name: String, _ kind: Kind, _ defaultValue: String, _ support: Support, _ help: String) {
         self.name = name
         self.kind = kind
         self.defaultValue = defaultValue
         self.support = support
-        self.group = group
         self.help = help
+    }
+
+    /// A flag that is `supported`.
+    init(_ name: String, _ kind: Kind, _ defaultValue: String, _ help: String) {
+        self.init(name, kind, defaultValue, .supported, help)
     }
 
     /// The environment variable that sets this option.
     var variable: String { "ETCD_" + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined() }
 
     /// Whether the option can also be written with `OptionTable.experimentalPrefix`.
-    var acceptsPrefix: Bool { group != .legacy && !["config-file", "version", "help"].contains(name) }
+    var acceptsPrefix: Bool { !OptionTable.legacyNames.contains(name) && !["config-file", "version", "help"].contains(name) }
 
     /// `variable`, and the same for the prefixed name.
     var variables: [String] { [variable] + (acceptsPrefix ? ["ETCD_EXPERIMENTAL" + variable.dropFirst(4)] : []) }

@@ -2,8 +2,20 @@ import Manual
 
 /// All server flags, one row each: those of every etcd release, and etclite's own.
 enum OptionTable {
-    static let all: [Option] =
-        member + clustering + V3DiscoveryOptions.options + history + limits + security + logging + proxy + experimental + legacy
+    static let groups: [(title: String, options: [Option])] = [
+        ("Member", member),
+        ("Clustering", clustering + V3DiscoveryOptions.options),
+        ("History and archive", history),
+        ("Limits", limits),
+        ("Security", security),
+        ("Logging and monitoring", logging),
+        ("v2 proxy", proxy),
+        ("Experimental and unsafe", experimental),
+        ("Flags of etcd 0.4.6", legacy),
+    ]
+
+    static let all = groups.flatMap(\.options)
+    static let legacyNames = Set(legacy.map(\.name))
 
     /// The flags that no etcd has.
     static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
@@ -29,328 +41,291 @@ enum OptionTable {
     }
 
     private static let member: [Option] = [
-        Option("name", .text, "default", in: .member, "Name of this member, unique in its cluster."),
+        Option("name", .text, "default", "Name of this member, unique in its cluster."),
+        Option("data-dir", .path, "", "Path of the data directory; defaults to <name>.etcd in the working directory."),
+        Option("wal-dir", .path, "", "Separate directory for the Raft log, usually on another disk."),
         Option(
-            "data-dir", .path, "", in: .member, "Path of the data directory; defaults to <name>.etcd in the working directory."),
-        Option("wal-dir", .path, "", in: .member, "Separate directory for the Raft log, usually on another disk."),
-        Option(
-            "snapshot-count", .unsigned(.uint64), "100000", in: .member,
+            "snapshot-count", .unsigned(.uint64), "100000",
             "Maximum number of applied entries between two compactions of the Raft log; its size may trigger one earlier."),
+        Option("heartbeat-interval", .unsigned(.uint), "100", "Interval between the leader's heartbeats, in milliseconds."),
         Option(
-            "heartbeat-interval", .unsigned(.uint), "100", in: .member,
-            "Interval between the leader's heartbeats, in milliseconds."),
-        Option(
-            "election-timeout", .unsigned(.uint), "1000", in: .member,
+            "election-timeout", .unsigned(.uint), "1000",
             "Time without a leader before an election starts, in milliseconds; at least five times --heartbeat-interval."),
+        Option("initial-election-tick-advance", .boolean, "true", "Shorten the first election timeout after startup."),
+        Option("listen-peer-urls", .urls, "http://localhost:2380", "Comma-separated URLs to listen on for other members."),
+        Option("listen-client-urls", .urls, "http://localhost:2379", "Comma-separated URLs to listen on for clients."),
         Option(
-            "initial-election-tick-advance", .boolean, "true", in: .member,
-            "Shorten the first election timeout after startup."),
-        Option(
-            "listen-peer-urls", .urls, "http://localhost:2380", in: .member,
-            "Comma-separated URLs to listen on for other members."),
-        Option(
-            "listen-client-urls", .urls, "http://localhost:2379", in: .member, "Comma-separated URLs to listen on for clients."),
-        Option(
-            "listen-client-http-urls", .urls, "", in: .member,
+            "listen-client-http-urls", .urls, "",
             "URLs to listen on for HTTP only; --listen-client-urls then serves only gRPC and what etclitectl needs."),
         Option(
-            "listen-metrics-urls", .urls, "", in: .member,
+            "listen-metrics-urls", .urls, "",
             "Additional URLs to listen on that serve only /metrics, /health, /livez and /readyz."),
+        Option("v2-max-events", .unsigned(.uint), "1000", "Number of past v2 events to retain for watches with waitIndex."),
         Option(
-            "v2-max-events", .unsigned(.uint), "1000", in: .member,
-            "Number of past v2 events to retain for watches with waitIndex."),
-        Option(
-            "import-etcd", .boolean, "false", in: .member,
+            "import-etcd", .boolean, "false",
             "Convert a data directory of etcd, keep the original in it, and join the members that do the same. Has no effect on any other directory."
         ),
         Option(
-            "import-etcd-dry-run", .boolean, "false", in: .member,
+            "import-etcd-dry-run", .boolean, "false",
             "Report what would reject --import-etcd, the space that it needs and the expected downtime, and exit. etcd may be running."
         ),
         Option(
-            "auto-heal", .boolean, "true", in: .member,
+            "auto-heal", .boolean, "true",
             "Replace a corrupt or missing state database from another member, or from the history and the log."),
         Option(
-            "scrub-interval", .durationWithDays, "30s", in: .member,
+            "scrub-interval", .durationWithDays, "30s",
             "Minimum pause between two background checks of all stored data; longer for a large store. 0 turns them off."),
-        Option("max-snapshots", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of snapshot files to retain."),
-        Option("max-wals", .unsigned(.uint), "5", .inert, in: .member, "Maximum number of WAL files to retain."),
+        Option("max-snapshots", .unsigned(.uint), "5", .inert, "Maximum number of snapshot files to retain."),
+        Option("max-wals", .unsigned(.uint), "5", .inert, "Maximum number of WAL files to retain."),
         Option(
-            "quota-backend-bytes", .signed, "0", in: .member,
+            "quota-backend-bytes", .signed, "0",
             "Raise the NOSPACE alarm when the v2 and v3 keys exceed this size in bytes; keys can then only be deleted. 0 disables the quota."
         ),
         Option(
-            "snapshot-format", .choice(["etclite", "etcd"]), "etclite", in: .member,
+            "snapshot-format", .choice(["etclite", "etcd"]), "etclite",
             "Format that `etcdctl snapshot save` receives: etclite (both APIs) or etcd (v3 only, readable by etcd's tools)."),
         Option(
-            "strict-alarms", .boolean, "false", in: .member,
+            "strict-alarms", .boolean, "false",
             "Keep the NOSPACE alarm until it is disarmed, as etcd does, instead of clearing it when space is freed."),
-        Option("backend-batch-interval", .duration, "", .inert, in: .member, "Maximum delay before a backend commit."),
-        Option("backend-batch-limit", .signed, "0", .inert, in: .member, "Maximum number of operations in a backend commit."),
-        Option("max-txn-ops", .unsigned(.uint), "128", in: .member, "Maximum number of operations in a v3 transaction."),
+        Option("backend-batch-interval", .duration, "", .inert, "Maximum delay before a backend commit."),
+        Option("backend-batch-limit", .signed, "0", .inert, "Maximum number of operations in a backend commit."),
+        Option("max-txn-ops", .unsigned(.uint), "128", "Maximum number of operations in a v3 transaction."),
         Option(
-            "max-concurrent-streams", .unsigned(.uint32), "4294967295", in: .member,
+            "max-concurrent-streams", .unsigned(.uint32), "4294967295",
             "Maximum number of concurrent gRPC calls on one connection; capped at 16384."),
         Option(
-            "grpc-keepalive-min-time", .duration, "0s", in: .member,
+            "grpc-keepalive-min-time", .duration, "0s",
             "Minimum interval between keepalive pings from an idle gRPC client; one that pings faster is disconnected."),
         Option(
-            "grpc-keepalive-interval", .duration, "2h", in: .member,
+            "grpc-keepalive-interval", .duration, "2h",
             "Idle time after which the server sends a gRPC client a keepalive ping; 0 disables pings."),
         Option(
-            "grpc-keepalive-timeout", .duration, "20s", in: .member,
+            "grpc-keepalive-timeout", .duration, "20s",
             "Time to wait for the response to a gRPC keepalive ping before closing the connection."),
-        Option("socket-reuse-port", .boolean, "false", in: .member, "Set SO_REUSEPORT on listeners."),
-        Option("socket-reuse-address", .boolean, "false", in: .member, "Set SO_REUSEADDR on listeners; etclite always does."),
+        Option("socket-reuse-port", .boolean, "false", "Set SO_REUSEPORT on listeners."),
+        Option("socket-reuse-address", .boolean, "false", "Set SO_REUSEADDR on listeners; etclite always does."),
         Option(
-            "raft-read-timeout", .duration, "15s", in: .member,
+            "raft-read-timeout", .duration, "15s",
             "Time without data from a peer after which the connection is closed; at least 15s."),
         Option(
-            "raft-write-timeout", .duration, "3s", in: .member,
+            "raft-write-timeout", .duration, "3s",
             "Time for which a peer may acknowledge no data before the connection is closed; at least 3s."),
         Option(
-            "etcd-version", .text, BuildVersion.etcdCompatibility, in: .member,
+            "etcd-version", .text, BuildVersion.etcdCompatibility,
             "etcd version to report to clients; some clients select features by it."),
-        Option("enable-v2", .boolean, "true", in: .member, "Serve the v2 API."),
+        Option("enable-v2", .boolean, "true", "Serve the v2 API."),
         Option(
-            "config-file", .path, "", in: .member,
+            "config-file", .path, "",
             "YAML file to read all options from; other flags and environment variables are then ignored."),
-        Option("version", .boolean, "false", in: .member, "Print the version and exit."),
-        Option("help", .boolean, "false", in: .member, "Print the usage and the list of flags, and exit."),
+        Option("version", .boolean, "false", "Print the version and exit."),
+        Option("help", .boolean, "false", "Print the usage and the list of flags, and exit."),
     ]
 
     private static let clustering: [Option] = [
         Option(
-            "initial-advertise-peer-urls", .urls, "http://localhost:2380", in: .clustering,
+            "initial-advertise-peer-urls", .urls, "http://localhost:2380",
             "Comma-separated URLs at which the other members reach this member."),
         Option(
-            "initial-cluster", .text, "", in: .clustering,
+            "initial-cluster", .text, "",
             "Initial members as comma-separated name=peerURL pairs; defaults to this member alone."),
         Option(
-            "initial-cluster-state", .choice(["new", "existing"]), "new", in: .clustering,
+            "initial-cluster-state", .choice(["new", "existing"]), "new",
             "Whether to bootstrap a new cluster (new) or join a running one (existing)."),
         Option(
-            "initial-cluster-token", .text, "etcd-cluster", in: .clustering,
+            "initial-cluster-token", .text, "etcd-cluster",
             "Token that distinguishes clusters with the same peer URLs; member and cluster IDs are derived from it."),
         Option(
-            "advertise-client-urls", .urls, "http://localhost:2379", in: .clustering,
+            "advertise-client-urls", .urls, "http://localhost:2379",
             "Comma-separated URLs at which clients reach this member."),
+        Option("discovery", .text, "", .bootstrapOnly, "Discovery URL through which the initial members find each other."),
         Option(
-            "discovery", .text, "", .bootstrapOnly, in: .clustering,
-            "Discovery URL through which the initial members find each other."),
-        Option(
-            "discovery-fallback", .choice(["proxy", "exit"]), "proxy", in: .clustering,
+            "discovery-fallback", .choice(["proxy", "exit"]), "proxy",
             "Action when the cluster at the discovery URL is full: run as a v2 proxy (proxy) or stop (exit)."),
-        Option("discovery-proxy", .text, "", in: .clustering, "HTTP proxy for requests to the discovery URL."),
+        Option("discovery-proxy", .text, "", "HTTP proxy for requests to the discovery URL."),
+        Option("discovery-srv", .text, "", .bootstrapOnly, "DNS domain whose SRV records list the initial members."),
+        Option("discovery-srv-name", .text, "", "Suffix of the SRV service names used with --discovery-srv."),
+        Option("strict-reconfig-check", .boolean, "true", "Reject membership changes that would cause a loss of quorum."),
         Option(
-            "discovery-srv", .text, "", .bootstrapOnly, in: .clustering, "DNS domain whose SRV records list the initial members."
-        ),
-        Option("discovery-srv-name", .text, "", in: .clustering, "Suffix of the SRV service names used with --discovery-srv."),
-        Option(
-            "strict-reconfig-check", .boolean, "true", in: .clustering,
-            "Reject membership changes that would cause a loss of quorum."),
-        Option(
-            "pre-vote", .boolean, "true", .ignored("etclite always runs it"), in: .clustering,
+            "pre-vote", .boolean, "true", .ignored("etclite always runs it"),
             "Run a pre-vote round before each election."),
         Option(
-            "auto-compaction-retention", .text, "0", in: .clustering,
+            "auto-compaction-retention", .text, "0",
             "Amount of v3 revisions to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
         Option(
-            "auto-compaction-mode", .text, "periodic", in: .clustering,
+            "auto-compaction-mode", .text, "periodic",
             "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."
         ),
         Option(
             "v2-deprecation", .choice(["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
             "not-yet",
-            in: .clustering,
             "Any stage after not-yet turns the v2 API off. With write-only and gone, a member that has v2 keys does not start."),
     ]
 
     // etclite's own flags.
     private static let history: [Option] = [
         Option(
-            "history-retention", .durationWithDays, "24h", in: .history,
+            "history-retention", .durationWithDays, "24h",
             "Time, such as 90m or 7d, for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."
         ),
         Option(
-            "history-max-bytes", .unsigned(.uint64), "", in: .history,
+            "history-max-bytes", .unsigned(.uint64), "",
             "Maximum size of the history and its base snapshots, in bytes; defaults to 10% of the volume, at most 16 GiB."),
         Option(
-            "archive-dir", .path, "", in: .history,
+            "archive-dir", .path, "",
             "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."),
         Option(
-            "archive-retention", .durationWithDays, "0s", in: .history,
+            "archive-retention", .durationWithDays, "0s",
             "How far back --archive-dir must be restorable, such as 30d; older files are removed. 0 keeps everything."),
+        Option("archive-interval", .durationWithDays, "60s", "Maximum time from a write until it is archived; at least 1s."),
         Option(
-            "archive-interval", .durationWithDays, "60s", in: .history,
-            "Maximum time from a write until it is archived; at least 1s."),
-        Option(
-            "archive-command", .text, "", in: .history,
+            "archive-command", .text, "",
             "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive. Of the members with the same command, one archives at a time."
         ),
     ]
 
     // etclite's own flags, except for max-request-bytes.
     private static let limits: [Option] = [
-        Option("max-request-bytes", .unsigned(.uint), "1572864", in: .limits, "Maximum size of a v3 request, in bytes."),
+        Option("max-request-bytes", .unsigned(.uint), "1572864", "Maximum size of a v3 request, in bytes."),
         Option(
-            "io-threads", .text, "auto", in: .limits,
+            "io-threads", .text, "auto",
             "Number of threads for client connections, from 1 to 64. auto is half of the usable cores, at least 1 and at most 8."
         ),
-        Option("max-connections", .unsigned(.uint), "16384", in: .limits, "Maximum number of concurrent client connections."),
+        Option("max-connections", .unsigned(.uint), "16384", "Maximum number of concurrent client connections."),
+        Option("max-request-body-bytes", .unsigned(.uint), "10485760", "Maximum size of the body of a v2 request, in bytes."),
         Option(
-            "max-request-body-bytes", .unsigned(.uint), "10485760", in: .limits,
-            "Maximum size of the body of a v2 request, in bytes."),
-        Option(
-            "max-header-bytes", .unsigned(.uint), "1048576", in: .limits,
+            "max-header-bytes", .unsigned(.uint), "1048576",
             "Maximum size of the request line and headers of an HTTP request, in bytes."),
         Option(
-            "memory-budget", .unsigned(.uint64), "", in: .limits,
+            "memory-budget", .unsigned(.uint64), "",
             "Memory for clients and caches, in bytes; at least 16777216. The default follows from the memory of the cgroup or the machine."
         ),
-        Option("max-headers", .unsigned(.uint), "256", in: .limits, "Maximum number of header fields in an HTTP request."),
+        Option("max-headers", .unsigned(.uint), "256", "Maximum number of header fields in an HTTP request."),
         Option(
-            "header-timeout", .unsigned(.uint), "10000", in: .limits,
+            "header-timeout", .unsigned(.uint), "10000",
             "Timeout for receiving the headers of an HTTP request, in milliseconds."),
+        Option("body-timeout", .unsigned(.uint), "60000", "Timeout for receiving the body of an HTTP request, in milliseconds."),
         Option(
-            "body-timeout", .unsigned(.uint), "60000", in: .limits,
-            "Timeout for receiving the body of an HTTP request, in milliseconds."),
-        Option(
-            "idle-timeout", .unsigned(.uint), "300000", in: .limits,
+            "idle-timeout", .unsigned(.uint), "300000",
             "Time after which an idle HTTP connection is closed, in milliseconds."),
         Option(
-            "max-pending-proposals", .unsigned(.uint), "16384", in: .limits,
+            "max-pending-proposals", .unsigned(.uint), "16384",
             "Maximum number of writes that are replicated at once; further ones wait."),
     ]
 
     private static let security: [Option] = [
+        Option("cors", .origins, "*", "Comma-separated origins allowed to make cross-origin (CORS) requests; * allows all."),
         Option(
-            "cors", .origins, "*", in: .security,
-            "Comma-separated origins allowed to make cross-origin (CORS) requests; * allows all."),
-        Option(
-            "host-whitelist", .list, "*", in: .security,
+            "host-whitelist", .list, "*",
             "Comma-separated host names accepted in the Host header over plain HTTP; * allows all."),
-        Option("cert-file", .path, "", in: .security, "TLS certificate file for the client ports."),
-        Option("key-file", .path, "", in: .security, "Private key file for --cert-file."),
+        Option("cert-file", .path, "", "TLS certificate file for the client ports."),
+        Option("key-file", .path, "", "Private key file for --cert-file."),
         Option(
-            "client-cert-file", .path, "", in: .security,
+            "client-cert-file", .path, "",
             "Certificate file for a proxy's connections to the members, instead of --cert-file."),
-        Option("client-key-file", .path, "", in: .security, "Private key file for --client-cert-file."),
+        Option("client-key-file", .path, "", "Private key file for --client-cert-file."),
         Option(
-            "trusted-ca-file", .path, "", in: .security,
+            "trusted-ca-file", .path, "",
             "CA file that verifies client certificates; when set, TLS clients must present one."),
-        Option("ca-file", .path, "", in: .security, "Legacy equivalent of --trusted-ca-file with --client-cert-auth."),
+        Option("ca-file", .path, "", "Legacy equivalent of --trusted-ca-file with --client-cert-auth."),
+        Option("client-cert-auth", .boolean, "false", "Require TLS clients to present a certificate signed by a trusted CA."),
+        Option("client-crl-file", .path, "", "Certificate revocation list (CRL) file for client certificates."),
         Option(
-            "client-cert-auth", .boolean, "false", in: .security,
-            "Require TLS clients to present a certificate signed by a trusted CA."),
-        Option("client-crl-file", .path, "", in: .security, "Certificate revocation list (CRL) file for client certificates."),
-        Option(
-            "client-cert-allowed-cn", .list, "", in: .security,
+            "client-cert-allowed-cn", .list, "",
             "Accept only client certificates with one of these comma-separated common names."),
         Option(
-            "client-cert-allowed-hostname", .list, "", in: .security,
+            "client-cert-allowed-hostname", .list, "",
             "Accept only client certificates valid for one of these comma-separated host names."),
-        Option("auto-tls", .boolean, "false", in: .security, "Generate a self-signed certificate for the client ports."),
-        Option("peer-cert-file", .path, "", in: .security, "TLS certificate file for incoming and outgoing peer connections."),
-        Option("peer-key-file", .path, "", in: .security, "Private key file for --peer-cert-file."),
+        Option("auto-tls", .boolean, "false", "Generate a self-signed certificate for the client ports."),
+        Option("peer-cert-file", .path, "", "TLS certificate file for incoming and outgoing peer connections."),
+        Option("peer-key-file", .path, "", "Private key file for --peer-cert-file."),
         Option(
-            "peer-client-cert-file", .path, "", in: .security,
+            "peer-client-cert-file", .path, "",
             "Certificate file for outgoing peer connections, instead of --peer-cert-file."),
-        Option("peer-client-key-file", .path, "", in: .security, "Private key file for --peer-client-cert-file."),
+        Option("peer-client-key-file", .path, "", "Private key file for --peer-client-cert-file."),
         Option(
-            "peer-trusted-ca-file", .path, "", in: .security,
+            "peer-trusted-ca-file", .path, "",
             "CA file that verifies peer certificates; when set, TLS peers must present one."),
+        Option("peer-ca-file", .path, "", "Legacy equivalent of --peer-trusted-ca-file with --peer-client-cert-auth."),
+        Option("peer-client-cert-auth", .boolean, "false", "Require peers to present a certificate signed by a trusted CA."),
+        Option("peer-crl-file", .path, "", "Certificate revocation list (CRL) file for peer certificates."),
         Option(
-            "peer-ca-file", .path, "", in: .security, "Legacy equivalent of --peer-trusted-ca-file with --peer-client-cert-auth."),
-        Option(
-            "peer-client-cert-auth", .boolean, "false", in: .security,
-            "Require peers to present a certificate signed by a trusted CA."),
-        Option("peer-crl-file", .path, "", in: .security, "Certificate revocation list (CRL) file for peer certificates."),
-        Option(
-            "peer-cert-allowed-cn", .list, "", in: .security,
+            "peer-cert-allowed-cn", .list, "",
             "Accept only peer certificates with one of these comma-separated common names."),
         Option(
-            "peer-cert-allowed-hostname", .list, "", in: .security,
+            "peer-cert-allowed-hostname", .list, "",
             "Accept only peer certificates valid for one of these comma-separated host names."),
         Option(
-            "peer-auto-tls", .boolean, "false", in: .security,
+            "peer-auto-tls", .boolean, "false",
             "Generate a self-signed certificate for peer connections; the certificates of other members are then not verified."),
         Option(
-            "self-signed-cert-validity", .unsigned(.uint), "1", in: .security,
+            "self-signed-cert-validity", .unsigned(.uint), "1",
             "Validity of the certificates generated by --auto-tls and --peer-auto-tls, in years."),
         Option(
-            "cipher-suites", .list, "", in: .security,
+            "cipher-suites", .list, "",
             "Comma-separated cipher suites to offer, by their Go names; TLS 1.3 always offers all of its own."),
+        Option("tls-min-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
+        Option("tls-max-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.3", "Maximum TLS version: TLS1.2 or TLS1.3."),
         Option(
-            "tls-min-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.2", in: .security, "Minimum TLS version: TLS1.2 or TLS1.3."),
-        Option(
-            "tls-max-version", .choice(["TLS1.2", "TLS1.3"]), "TLS1.3", in: .security, "Maximum TLS version: TLS1.2 or TLS1.3."),
-        Option(
-            "auth-token", .text, "simple", in: .security,
+            "auth-token", .text, "simple",
             "Type of v3 authentication tokens: simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m."),
         Option(
-            "auth-token-ttl", .unsigned(.uint), "300", in: .security,
+            "auth-token-ttl", .unsigned(.uint), "300",
             "Time after which an unused simple authentication token expires, in seconds."),
         Option(
-            "open-v2-keys", .boolean, "false", in: .security,
+            "open-v2-keys", .boolean, "false",
             "Allow unauthenticated access to the v2 keys while only v3 authentication is enabled."),
         Option(
-            "open-v3-keys", .boolean, "false", in: .security,
+            "open-v3-keys", .boolean, "false",
             "Allow unauthenticated access to the v3 keys while only v2 authentication is enabled."),
         Option(
-            "bcrypt-cost", .unsigned(.uint), "10", in: .security,
+            "bcrypt-cost", .unsigned(.uint), "10",
             "bcrypt cost of new passwords, from 4 to 31; each step doubles the time of a login."),
     ]
 
     private static let logging: [Option] = [
+        Option("log-level", .text, "info", "Minimum level of log messages: debug, info, warn, error, panic or fatal."),
+        Option("debug", .boolean, "false", "Same as --log-level=debug."),
         Option(
-            "log-level", .text, "info", in: .logging, "Minimum level of log messages: debug, info, warn, error, panic or fatal."),
-        Option("debug", .boolean, "false", in: .logging, "Same as --log-level=debug."),
-        Option(
-            "log-outputs", .list, "default", in: .logging,
+            "log-outputs", .list, "default",
             "Log destinations: default (stderr), or a comma-separated list of stderr, stdout, systemd/journal and file paths. Files are reopened on SIGHUP."
         ),
         Option(
-            "logger", .text, "capnslog", in: .logging,
+            "logger", .text, "capnslog",
             "Log style by the name of etcd's logger: capnslog (text) or zap (same as --log-format=json)."),
-        Option("log-package-levels", .text, "", .inert, in: .logging, "Log levels for individual packages."),
+        Option("log-package-levels", .text, "", .inert, "Log levels for individual packages."),
         Option(
-            "log-format", .choice(["text", "console", "json"]), "text", in: .logging,
+            "log-format", .choice(["text", "console", "json"]), "text",
             "Log format: text (as etcd 3.4), json or console. It defaults to json with --log-level, --log-outputs or --enable-log-rotation."
         ),
-        Option("enable-log-rotation", .boolean, "false", in: .logging, "Rotate the files of --log-outputs by size."),
+        Option("enable-log-rotation", .boolean, "false", "Rotate the files of --log-outputs by size."),
         Option(
             "log-rotation-config-json", .text,
-            #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#, in: .logging,
+            #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
             "Log rotation: the size of a file in MiB; the days and the number of rotated files to keep (0: all); local time in their names; gzip."
         ),
         Option(
-            "enable-pprof", .boolean, "false", .ignored("etclite is not a Go program, and serves no /debug/pprof"), in: .logging,
+            "enable-pprof", .boolean, "false", .ignored("etclite is not a Go program, and serves no /debug/pprof"),
             "Serve Go profiling data."),
-        Option(
-            "metrics", .text, "basic", in: .logging,
-            "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),
-        Option("enable-grpc-gateway", .boolean, "true", in: .logging, "Also serve the v3 API as JSON over HTTP."),
+        Option("metrics", .text, "basic", "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),
+        Option("enable-grpc-gateway", .boolean, "true", "Also serve the v3 API as JSON over HTTP."),
     ]
 
     private static let proxy: [Option] = [
         Option(
-            "proxy", .choice(["off", "readonly", "on"]), "off", in: .proxy,
+            "proxy", .choice(["off", "readonly", "on"]), "off",
             "Run as a v2 proxy to a cluster instead of as a member: on, readonly (GET only) or off."),
         Option(
-            "proxy-failure-wait", .unsigned(.uint), "5000", in: .proxy,
+            "proxy-failure-wait", .unsigned(.uint), "5000",
             "Time for which the proxy skips an endpoint after a failed connection, in milliseconds."),
         Option(
-            "proxy-refresh-interval", .unsigned(.uint), "30000", in: .proxy,
+            "proxy-refresh-interval", .unsigned(.uint), "30000",
             "Interval at which the proxy refreshes its list of endpoints, in milliseconds."),
+        Option("proxy-dial-timeout", .unsigned(.uint), "1000", "Timeout for the proxy to connect to a member, in milliseconds."),
         Option(
-            "proxy-dial-timeout", .unsigned(.uint), "1000", in: .proxy,
-            "Timeout for the proxy to connect to a member, in milliseconds."),
-        Option(
-            "proxy-write-timeout", .unsigned(.uint), "5000", in: .proxy,
+            "proxy-write-timeout", .unsigned(.uint), "5000",
             "Timeout for the proxy to send a request to a member, in milliseconds."),
         Option(
-            "proxy-read-timeout", .unsigned(.uint), "0", in: .proxy,
+            "proxy-read-timeout", .unsigned(.uint), "0",
             "Timeout for each read of a member's response by the proxy, in milliseconds; 0 disables it, which watches need."),
     ]
 }

@@ -5,8 +5,8 @@ enum ServerManual {
     static let manual = ProgramManual(
         name: "etclite", aliases: ["etcd"], summary: "an etcd-compatible distributed key-value store built on SQLite",
         version: BuildVersion.etclite, chapter: 8, synopsis: ["etclite [flags]", "etclite completion bash|zsh|fish|man"],
-        options: Option.Group.allCases.map { group in
-            (group.rawValue + " flags", OptionTable.all.filter { $0.group == group && HelpText.isListed($0) }.map(describe))
+        options: OptionTable.groups.map { group in
+            (group.title + " flags", group.options.filter(HelpText.isListed).map(describe))
         }, commands: [ProgramManual.completionCommand()],
         sections: [
             ProgramManual.Section("Description", [HelpText.usage], isPreformatted: true),

@@ -6,7 +6,7 @@ import TLS
 /// The options of v3 discovery, and the `discovery-config` block that holds them in a config file.
 enum V3DiscoveryOptions {
     static let options: [Option] = [
-        Option("discovery-token", .text, "", .bootstrapOnly, in: .clustering, "v3 discovery: the token of the new cluster."),
+        Option("discovery-token", .text, "", .bootstrapOnly, "v3 discovery: the token of the new cluster."),
         option("endpoints", .list, "", "comma-separated gRPC endpoints of the discovery service."),
         option("dial-timeout", .duration, "2s", "timeout for connecting to an endpoint."),
         option("request-timeout", .duration, "5s", "timeout of a request, once connected."),
@@ -25,7 +25,7 @@ enum V3DiscoveryOptions {
     private static func option(
         _ name: String, _ kind: Option.Kind, _ defaultValue: String, _ help: String, _ support: Option.Support = .supported
     ) -> Option {
-        Option("discovery-" + name, kind, defaultValue, support, in: .clustering, "v3 discovery: " + help)
+        Option("discovery-" + name, kind, defaultValue, support, "v3 discovery: " + help)
     }
 
     /// Nil if v3 discovery is not used.
