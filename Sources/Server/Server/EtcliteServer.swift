@@ -43,9 +43,7 @@ package enum EtcliteServer {
             Signals.terminateBySignal(signal)
         }
     }
-}
 
-extension EtcliteServer {
     private static func reloadConfiguration(_ arguments: [String], _ environment: [String: String]) -> ServerConfiguration? {
         do throws(StartupError) {
             return try currentConfiguration(arguments: arguments, environment: environment)

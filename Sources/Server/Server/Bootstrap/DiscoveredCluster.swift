@@ -52,10 +52,11 @@ extension ServerConfiguration {
 
     private var token: String { discovery.token ?? "" }
 
+    private func line(_ level: Logger.Level, _ text: String) -> StartupLogEvent { StartupLogEvent(level, "etcdmain", text) }
+
     /// etcd's log lines for a failed discovery.
     func logEvents(of failure: DiscoveryError) -> [StartupLogEvent] {
-        func line(_ level: Logger.Level, _ text: String) -> StartupLogEvent { StartupLogEvent(level, "etcdmain", text) }
-        return switch failure {
+        switch failure {
         case .rejected(let reason) where discovery.v3 != nil: [line(.error, "failed to join discovery cluster: \(reason)")]
         case .sizeKeyNotFound where discovery.v3 != nil, .sizeKeyIsBad where discovery.v3 != nil:
             [
@@ -84,14 +85,10 @@ extension ServerConfiguration {
 
     var alreadyRegisteredEvents: [StartupLogEvent] {
         [
-            StartupLogEvent(
-                .error, "etcdmain",
-                "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(token))."),
-            StartupLogEvent(
-                .error, "etcdmain",
-                "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),
-            StartupLogEvent(.info, "etcdmain", "Please check the given data dir path if the previous bootstrap succeeded"),
-            StartupLogEvent(.info, "etcdmain", "or use a new discovery token if the previous bootstrap failed."),
+            line(.error, "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(token))."),
+            line(.error, "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),
+            line(.info, "Please check the given data dir path if the previous bootstrap succeeded"),
+            line(.info, "or use a new discovery token if the previous bootstrap failed."),
         ]
     }
 }

@@ -30,9 +30,9 @@ struct SRVCluster {
             let url = "\(target.scheme)://\(target.host):\(target.port)"
             let found = addresses(target.host)
             guard !found.isEmpty else {
-                notices.append(
-                    StartupLogEvent(
-                        .warning, "embed", "skipping \(url) from DNS for \(target.service): lookup \(target.host): no such host"))
+                notices.log(
+                    .warning, "skipping \(url) from DNS for \(target.service): lookup \(target.host): no such host",
+                    label: "embed")
                 continue
             }
             let match = localEndpoints.first { endpoint in
@@ -45,8 +45,7 @@ struct SRVCluster {
             }
             items.append("\(match == nil ? String(placeholders) : name)=\(url)")
             if match == nil { placeholders += 1 }
-            notices.append(
-                StartupLogEvent(.notice, "embed", "got bootstrap from DNS for \(target.service) at \(items.last ?? "")"))
+            notices.log(.notice, "got bootstrap from DNS for \(target.service) at \(items.last ?? "")", label: "embed")
         }
         guard !items.isEmpty else {
             throw Self.failure("no target of the SRV records of \(targets.map(\.service).first ?? "") resolves to an address")

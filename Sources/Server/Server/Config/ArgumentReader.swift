@@ -26,7 +26,7 @@ struct ArgumentReader {
                 return
             }
             guard let option = OptionTable.option(word.name) else {
-                throw FlagError(text: FlagError.undefined(word.name).text + FlagSuggestions.hint(for: word.name))
+                throw FlagError(text: FlagError.undefined(word.name).text + Self.hint(for: word.name))
             }
             try store(option, typedAs: word.name, value: scanner.value(of: word, isBool: option.kind == .boolean))
         }
@@ -41,17 +41,15 @@ struct ArgumentReader {
             throw .invalid(value, for: name, isBool: option.kind == .boolean, reason: problem)
         }
         if option.name != OptionTable.withoutPrefix(name) {
-            notices.append(StartupLogEvent(.warning, "pkg/flags", "[deprecated] use -\(option.name), not -\(name)"))
+            notices.log(.warning, "[deprecated] use -\(option.name), not -\(name)", label: "pkg/flags")
         }
         // Repeated feature gates add up. Any other repeated flag replaces the earlier one.
         let earlier = option.kind == .featureGates && settings.isGiven(option.name) ? settings.text(option.name) + "," : ""
         settings.set(option.name, to: earlier + value, from: .flag)
     }
-}
 
-/// Suggestions for misspelt flags, such as `--inital-cluster`, which appears in many tutorials.
-enum FlagSuggestions {
-    static func hint(for name: String) -> String {
+    /// A suggestion for a misspelt flag, such as `--inital-cluster`, which appears in many tutorials.
+    private static func hint(for name: String) -> String {
         guard name.count > 3 else { return "" }
         let candidates = OptionTable.all.map { ($0.name, Spelling.distance($0.name, OptionTable.withoutPrefix(name))) }
         guard let best = candidates.min(by: { $0.1 < $1.1 }), best.1 <= 2 else { return "" }

@@ -1,7 +1,10 @@
 import GoCompat
 
 /// The YAML config file: a mapping from flag names to values, plus etcd's nested blocks.
-enum ConfigFile {
+struct ConfigFile {
+    private(set) var settings = Settings()
+    private(set) var notices: [StartupLogEvent] = []
+
     /// The maximum file size in bytes. Real files have a few kilobytes.
     static let maxBytes = 1 << 20
 
@@ -29,9 +32,7 @@ enum ConfigFile {
     ///
     /// - Parameter text: The contents of the file.
     /// - Throws: `.verification` for invalid YAML or a wrong type, `.plain` for invalid URLs, both with etcd's messages.
-    static func merge(
-        _ text: String, into settings: inout Settings, notices: inout [StartupLogEvent]
-    ) throws(StartupError) {
+    mutating func merge(_ text: String) throws(StartupError) {
         let documents = try parse(text)
         guard let root = documents.first else { return }
         guard let mapping = root.isNull ? [] : root.mapping else {
@@ -40,18 +41,18 @@ enum ConfigFile {
         // As in etcd, only the first document counts, and only the last value of a repeated key.
         var (used, ignored) = splitRepeated(mapping)
         for (index, pair) in used.enumerated() {
-            guard blocks[pair.name] != nil, let inner = pair.value.mapping.map(splitRepeated) else { continue }
+            guard Self.blocks[pair.name] != nil, let inner = pair.value.mapping.map(splitRepeated) else { continue }
             used[index] = YAMLNode.Pair(key: pair.key, value: YAMLNode(mapping: inner.used))
             ignored += inner.ignored.map { YAMLNode.Pair(key: pair.key, value: YAMLNode(mapping: [$0])) }
         }
-        try merge(used, into: &settings, notices: &notices)
-        for pair in ignored { notices.append(try skip(pair, because: "the key is repeated", settings)) }
+        try merge(used)
+        for pair in ignored { try skip(pair, because: "the key is repeated") }
         for pair in documents.dropFirst().flatMap({ $0.mapping ?? [] }) {
-            notices.append(try skip(pair, because: "it is not in the first document", settings))
+            try skip(pair, because: "it is not in the first document")
         }
     }
 
-    private static func splitRepeated(_ pairs: [YAMLNode.Pair]) -> (used: [YAMLNode.Pair], ignored: [YAMLNode.Pair]) {
+    private func splitRepeated(_ pairs: [YAMLNode.Pair]) -> (used: [YAMLNode.Pair], ignored: [YAMLNode.Pair]) {
         let last = Dictionary(zip(pairs.map(\.name), 0...), uniquingKeysWith: { _, later in later })
         let numbered = pairs.enumerated()
         return (
@@ -59,43 +60,38 @@ enum ConfigFile {
         )
     }
 
-    /// Returns the warning about a value that does not count.
+    /// Warns about a value that does not count.
     ///
     /// - Throws: If it requests a security setting that is then missing from `settings`.
-    private static func skip(_ pair: YAMLNode.Pair, because reason: String, _ settings: Settings) throws(StartupError)
-        -> StartupLogEvent
-    {
-        var (requested, notices) = (Settings(), [StartupLogEvent]())
-        do { try merge([pair], into: &requested, notices: &notices) } catch {
+    private mutating func skip(_ pair: YAMLNode.Pair, because reason: String) throws(StartupError) {
+        var requested = ConfigFile()
+        do { try requested.merge([pair]) } catch {
             if looksLikeSecuritySetting(pair.name) { throw error }
         }
-        for option in requested.nonDefaultOptions
+        for option in requested.settings.nonDefaultOptions
         where TLSOptions.securityOptions.contains(option.name) && !option.differsFromDefault(value: settings.text(option.name)) {
             throw .verification(
                 "\(option.name) in the config file would be ignored, because \(reason). Set it once, or remove it")
         }
-        return StartupLogEvent(
-            .warning, "etcdmain", "a value of \(GoFormat.quoted(pair.name)) in the config file is ignored, because \(reason)")
+        notices.log(.warning, "a value of \(GoFormat.quoted(pair.name)) in the config file is ignored, because \(reason)")
     }
 
-    private static func merge(
-        _ pairs: [YAMLNode.Pair], into settings: inout Settings, notices: inout [StartupLogEvent]
-    ) throws(StartupError) {
+    private mutating func merge(_ pairs: [YAMLNode.Pair]) throws(StartupError) {
         for pair in pairs {
             let (key, node) = (pair.name, pair.value)
-            if let keys = blocks[key] {
-                try mergeBlock(node, named: key, keys: keys, into: &settings, notices: &notices)
+            if let keys = Self.blocks[key] {
+                try mergeBlock(node, named: key, keys: keys)
             } else if key == "discovery-config" {
                 for value in try V3DiscoveryOptions.values(in: node, at: key) {
-                    try mergeValue(value.node, key: value.key, optionName: value.option, into: &settings, notices: &notices)
+                    try mergeValue(value.node, key: value.key, optionName: value.option)
                 }
             } else {
-                try mergeValue(node, key: key, optionName: key, into: &settings, notices: &notices)
+                try mergeValue(node, key: key, optionName: key)
             }
         }
     }
 
-    private static func parse(_ text: String) throws(StartupError) -> [YAMLNode] {
+    private func parse(_ text: String) throws(StartupError) -> [YAMLNode] {
         do {
             return try YAMLNode.parse(text)
         } catch {
@@ -103,10 +99,7 @@ enum ConfigFile {
         }
     }
 
-    private static func mergeBlock(
-        _ node: YAMLNode, named block: String, keys: [String: String], into settings: inout Settings,
-        notices: inout [StartupLogEvent]
-    ) throws(StartupError) {
+    private mutating func mergeBlock(_ node: YAMLNode, named block: String, keys: [String: String]) throws(StartupError) {
         if node.isNull { return }
         guard let mapping = node.mapping else {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
@@ -122,18 +115,15 @@ enum ConfigFile {
                 guard value.isNull || value.bool == false || value.scalar?.string == "" else {
                     throw .verification("\(problem). Use one of \(keys.keys.sorted().joined(separator: ", "))")
                 }
-                notices.append(StartupLogEvent(.warning, "etcdmain", problem))
+                notices.log(.warning, problem)
                 continue
             }
-            try mergeValue(
-                value, key: "\(block).\(key)", optionName: name, structName: "securityConfig", into: &settings,
-                notices: &notices)
+            try mergeValue(value, key: "\(block).\(key)", optionName: name, structName: "securityConfig")
         }
     }
 
-    private static func mergeValue(
-        _ node: YAMLNode, key: String, optionName: String, structName: String = "configYAML",
-        into settings: inout Settings, notices: inout [StartupLogEvent]
+    private mutating func mergeValue(
+        _ node: YAMLNode, key: String, optionName: String, structName: String = "configYAML"
     ) throws(StartupError) {
         // The short aliases are those of etcd 0.4.6, which never were keys.
         guard let option = OptionTable.option(optionName), option.acceptsPrefix,
@@ -143,7 +133,7 @@ enum ConfigFile {
                 throw .verification(
                     "unknown key \(GoFormat.quoted(key)) in the config file. Check its spelling and indentation, or remove it")
             }
-            notices.append(StartupLogEvent(.warning, "etcdmain", "unknown key \(GoFormat.quoted(key)) in the config file"))
+            notices.log(.warning, "unknown key \(GoFormat.quoted(key)) in the config file")
             return
         }
         if node.isNull { return }
@@ -159,14 +149,14 @@ enum ConfigFile {
     }
 
     /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped with a warning.
-    private static func looksLikeSecuritySetting(_ key: String) -> Bool {
+    private func looksLikeSecuritySetting(_ key: String) -> Bool {
         let name = key.replacing("_", with: "-")
         return TLSOptions.securityOptions.contains(name)
             || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
     }
 
     /// Reads the value of one of etclite's own options as its flag would. etcd's YAML types and messages do not bind those.
-    private static func flagValue(_ node: YAMLNode, of option: Option) throws(StartupError) -> String {
+    private func flagValue(_ node: YAMLNode, of option: Option) throws(StartupError) -> String {
         if let text = node.scalar?.string, OptionValue.validationError(text, option.kind) == nil { return text }
         let expected =
             switch option.kind {
@@ -182,7 +172,7 @@ enum ConfigFile {
     }
 
     /// Converts a node to its command-line form. As in etcd, the YAML type must match the option's.
-    private static func value(_ node: YAMLNode, of option: Option, field: String) throws(StartupError) -> String {
+    private func value(_ node: YAMLNode, of option: Option, field: String) throws(StartupError) -> String {
         let target = "Go struct field \(field) of type \(goType(option.kind))"
         // In the file, host-whitelist is a single string, as was log-output (the etcd 3.3 name of log-outputs).
         let isOldLogOutput = field.hasSuffix(".log-output") && node.sequence == nil
@@ -241,7 +231,7 @@ enum ConfigFile {
         }
     }
 
-    private static func badChoice(_ option: Option, _ text: String) -> StartupError {
+    private func badChoice(_ option: Option, _ text: String) -> StartupError {
         switch option.name {
         case "initial-cluster-state": .verification("unexpected clusterState \(GoFormat.quoted(text))")
         case "proxy": .plain("unexpected error setting up proxyFlag: invalid value")
@@ -249,7 +239,7 @@ enum ConfigFile {
         }
     }
 
-    private static func goType(_ kind: Option.Kind) -> String {
+    private func goType(_ kind: Option.Kind) -> String {
         switch kind {
         case .boolean: "bool"
         case .unsigned(let type): type.rawValue
@@ -260,14 +250,14 @@ enum ConfigFile {
         }
     }
 
-    private static func jsonType(_ node: YAMLNode) -> String {
+    private func jsonType(_ node: YAMLNode) -> String {
         if node.mapping != nil { return "object" }
         if node.sequence != nil { return "array" }
         if node.bool != nil { return "bool" }
         return node.isNumber ? "number" : "string"
     }
 
-    private static func wrongType(_ node: YAMLNode, _ target: String, showing text: String = "") -> StartupError {
+    private func wrongType(_ node: YAMLNode, _ target: String, showing text: String = "") -> StartupError {
         let type = jsonType(node)
         let shown = text.isEmpty ? type : "\(type) \(text)"
         return .verification(

@@ -33,7 +33,7 @@ struct EnvironmentVariables {
             // Container images have variables of their own, such as Bitnami's ETCD_ROOT_PASSWORD.
             let isSecret = value.contains("@") || ["PASS", "SECRET", "KEY", "TOKEN"].contains { name.contains($0) }
             let shown = isSecret ? "***" : value
-            notices.append(StartupLogEvent(.warning, "pkg/flags", "unrecognized environment variable \(name)=\(shown)"))
+            notices.log(.warning, "unrecognized environment variable \(name)=\(shown)", label: "pkg/flags")
         }
     }
 
@@ -64,11 +64,9 @@ struct EnvironmentVariables {
         let isSecret = value.contains("@") || ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
         let shown = isSecret ? "***" : value
         if settings.source(of: option.name) == .flag {
-            notices.append(
-                StartupLogEvent(
-                    .warning, "pkg/flags",
-                    "environment variable \(variable)=\(shown) is shadowed by the command-line flag --\(option.name)"
-                ))
+            notices.log(
+                .warning, "environment variable \(variable)=\(shown) is shadowed by the command-line flag --\(option.name)",
+                label: "pkg/flags")
             return
         }
         if let problem = OptionValue.validationError(value, option.kind) {
@@ -78,7 +76,6 @@ struct EnvironmentVariables {
             throw .verification("\(option.variable) and \(variable) have different values. Remove one of them")
         }
         settings.set(option.name, to: value, from: .environment)
-        notices.append(
-            StartupLogEvent(.info, "pkg/flags", "recognized and used environment variable \(variable)=\(shown)"))
+        notices.log(.info, "recognized and used environment variable \(variable)=\(shown)", label: "pkg/flags")
     }
 }

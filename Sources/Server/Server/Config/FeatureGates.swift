@@ -72,9 +72,7 @@ enum FeatureGates {
             guard let value = named ?? values[gate.isBeta ? "AllBeta" : "AllAlpha"] else { continue }
             guard let option = gate.option else {
                 guard value != gate.isBeta else { continue }
-                notices.append(
-                    StartupLogEvent(
-                        .warning, "etcdmain", "--feature-gates: \(gate.name)=\(value) has no effect in this version of etclite"))
+                notices.log(.warning, "--feature-gates: \(gate.name)=\(value) has no effect in this version of etclite")
                 continue
             }
             if !settings.isGiven(option) {

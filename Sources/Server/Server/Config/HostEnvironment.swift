@@ -32,6 +32,16 @@ package struct HostEnvironment: Sendable {
         readFile: System.readFile, list: System.list, mode: System.mode, resolve: System.resolve,
         isLocalAddress: System.isLocalAddress, defaultAddress: System.defaultAddress,
         fileDescriptorLimit: System.fileDescriptorLimit)
+
+    func readText(_ path: String) -> String? { if case .text(let text) = readFile(path) { text } else { nil } }
+
+    /// Reads a file that an option names.
+    func requireText(_ path: String) throws(StartupError) -> String {
+        switch readFile(path) {
+        case .text(let text): return text
+        case .failed(let reason): throw .verification("open \(path): \(reason)")
+        }
+    }
 }
 
 private enum System {

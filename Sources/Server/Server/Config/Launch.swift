@@ -79,10 +79,7 @@ private struct LaunchAttempt {
             hostEnvironment: hostEnvironment)
         if survey.holdsMember || survey.holdsProxy {
             let kind = survey.holdsMember ? "member" : "proxy"
-            notices.append(
-                StartupLogEvent(
-                    .notice, "etcdmain",
-                    "the server is already initialized as \(kind) before, starting as etcd \(kind)..."))
+            notices.log(.notice, "the server is already initialized as \(kind) before, starting as etcd \(kind)...")
         }
         notices += configuration.summaryLines
         if !survey.holdsMember, !configuration.isProxy {
@@ -91,7 +88,7 @@ private struct LaunchAttempt {
                 let text =
                     "--import-etcd found nothing to import in \(configuration.dataDirectory), so this member starts EMPTY; if "
                     + "etcd had data, stop it now, and start it with etcd's --data-dir"
-                notices.append(StartupLogEvent(.warning, "import", text))
+                notices.log(.warning, text, label: "import")
             }
         }
         return .run(configuration, notices: notices)
@@ -104,18 +101,17 @@ private struct LaunchAttempt {
     private mutating func readConfigFile(
         _ path: String, ignoring flags: Settings, _ variables: EnvironmentVariables
     ) throws(StartupError) -> Settings {
-        notices.append(
-            StartupLogEvent(
-                .info, "etcdmain",
-                "Loading server configuration from \(GoFormat.quoted(path)). "
-                    + "Other configuration command line flags and environment variables will be ignored if provided."))
-        var settings = Settings()
-        switch hostEnvironment.readFile(path) {
-        case .failed(let reason):
-            throw .verification("open \(path): \(reason)")
-        case .text(let text):
-            try ConfigFile.merge(text, into: &settings, notices: &notices)
+        notices.log(
+            .info,
+            "Loading server configuration from \(GoFormat.quoted(path)). "
+                + "Other configuration command line flags and environment variables will be ignored if provided.")
+        var file = ConfigFile()
+        do throws(StartupError) {
+            // The warnings so far are printed before an error too.
+            defer { notices += file.notices }
+            try file.merge(hostEnvironment.requireText(path))
         }
+        var settings = file.settings
         for option in OptionTable.all where option.name != "config-file" {
             let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
             let sources: [(String, String?)] =
@@ -134,8 +130,7 @@ private struct LaunchAttempt {
                         "\(source) would be ignored, because only the config file is used. Set \(option.name) in \(path), or remove it"
                     )
                 }
-                notices.append(
-                    StartupLogEvent(.warning, "etcdmain", "\(source) is ignored, because only the config file is used"))
+                notices.log(.warning, "\(source) is ignored, because only the config file is used")
             }
         }
         return settings
@@ -150,19 +145,15 @@ private struct LaunchAttempt {
         if !BuildVersion.isOptimized {
             let text =
                 "this build is unoptimized, slow, and has test hooks; for real use, install a release or use tools/run --release"
-            lines.append(StartupLogEvent(.warning, "etcdmain", text))
+            lines.log(.warning, text)
         }
         if !settings.isGiven("data-dir") {
-            lines.append(
-                StartupLogEvent(
-                    .warning, "etcdmain",
-                    "no data-dir provided, using default data-dir ./\(configuration.dataDirectory)"))
+            lines.log(.warning, "no data-dir provided, using default data-dir ./\(configuration.dataDirectory)")
         }
         let advertised = configuration.initialAdvertisePeerURLs + configuration.advertiseClientURLs
         let configured = settings.urls("initial-advertise-peer-urls") + settings.urls("advertise-client-urls")
         if let url = advertised.first(where: { !configured.contains($0) }) {
-            lines.append(
-                StartupLogEvent(.info, "etcdmain", "advertising using detected default host \(GoFormat.quoted(url.host))"))
+            lines.log(.info, "advertising using detected default host \(GoFormat.quoted(url.host))")
         }
         return lines
     }
@@ -203,10 +194,8 @@ extension ServerConfiguration {
             "advertise client URLs = \(advertiseClientURLs.map(\.text).joined(separator: ","))",
         ].map { StartupLogEvent(.info, "embed", $0) }
         if maxRequestBytes > 10_485_760 {
-            lines.append(
-                StartupLogEvent(
-                    .warning, "etcdserver",
-                    "MaxRequestBytes \(maxRequestBytes) exceeds maximum recommended size 10485760"))
+            lines.log(
+                .warning, "MaxRequestBytes \(maxRequestBytes) exceeds maximum recommended size 10485760", label: "etcdserver")
         }
         return lines
     }

@@ -58,11 +58,8 @@ enum LegacyAddresses {
     ) throws(StartupError) -> [EndpointURL] {
         var items = Blanks.items(settings.text("peers"))
         if settings.isGiven("peers-file") {
-            let path = settings.text("peers-file")
-            switch hostEnvironment.readFile(path) {
-            case .failed(let reason): throw .verification("open \(path): \(reason)")
-            case .text(let text): items += Blanks.items(text.split(whereSeparator: \.isNewline).joined(separator: ","))
-            }
+            let text = try hostEnvironment.requireText(settings.text("peers-file"))
+            items += Blanks.items(text.split(whereSeparator: \.isNewline).joined(separator: ","))
         }
         var peers: [EndpointURL] = []
         for item in items {

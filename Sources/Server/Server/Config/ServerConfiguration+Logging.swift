@@ -1,4 +1,5 @@
 import GoCompat
+import Logging
 
 /// The logging options.
 extension ServerConfiguration {
@@ -9,6 +10,17 @@ extension ServerConfiguration {
         init?(named name: String) {
             let name = name.lowercased()
             self.init(rawValue: name == "warning" ? "warn" : name)
+        }
+
+        /// swift-log has nothing above critical.
+        package var loggerLevel: Logger.Level {
+            switch self {
+            case .debug: .debug
+            case .info: .info
+            case .warn: .warning
+            case .error: .error
+            case .dpanic, .panic, .fatal: .critical
+            }
         }
     }
 

@@ -194,10 +194,9 @@ enum StartupChecks {
             case .supported, .retired:
                 break
             case .inert:
-                notices.append(
-                    StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect in this version of etclite"))
+                notices.log(.warning, "--\(option.name) has no effect in this version of etclite")
             case .ignored(let reason):
-                notices.append(StartupLogEvent(.warning, "etcdmain", "--\(option.name) has no effect: \(reason)"))
+                notices.log(.warning, "--\(option.name) has no effect: \(reason)")
             case .bootstrapOnly:
                 if !isBootstrapping { notices.append(ignoredOptionWarning(option, memberDirectory)) }
             }
@@ -209,8 +208,7 @@ enum StartupChecks {
         }
         for (name, highest) in [("max-request-bytes", V3Settings.highestRequestBytes), ("max-txn-ops", V3Settings.highestTxnOps)]
         where settings.unsigned(name) > highest {
-            notices.append(
-                StartupLogEvent(.warning, "etcdmain", "--\(name) is lowered to \(highest), the most that members can replicate"))
+            notices.log(.warning, "--\(name) is lowered to \(highest), the most that members can replicate")
         }
         notices += try verifyCompaction(settings)
         _ = try TokenOptions(settings.text("auth-token"))

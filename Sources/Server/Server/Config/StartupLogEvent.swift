@@ -17,3 +17,9 @@ package struct StartupLogEvent: Equatable, Sendable {
         StartupLogEvent(.warning, "pkg/flags", "flag \"-\(name)\" is no longer supported - ignoring.")
     }
 }
+
+extension [StartupLogEvent] {
+    mutating func log(_ level: Logger.Level, _ text: String, label: String = "etcdmain") {
+        append(StartupLogEvent(level, label, text))
+    }
+}

@@ -16,19 +16,10 @@ enum TLSOptions {
         ["crl-file", "cert-allowed-cn", "cert-allowed-hostname"].map { (prefix.isEmpty ? "client-" : prefix) + $0 }
     }
 
-    static func clients(_ settings: Settings) -> TLSSettings {
-        var tls = common(settings, "")
-        tls.revocationFile = settings.given("client-crl-file")
-        tls.allowedCommonNames = Blanks.items(settings.text("client-cert-allowed-cn"))
-        tls.allowedHostnames = Blanks.items(settings.text("client-cert-allowed-hostname"))
-        return tls
-    }
+    static func clients(_ settings: Settings) -> TLSSettings { common(settings, "") }
 
     static func peers(_ settings: Settings) -> TLSSettings {
         var tls = common(settings, "peer-")
-        tls.revocationFile = settings.given("peer-crl-file")
-        tls.allowedCommonNames = Blanks.items(settings.text("peer-cert-allowed-cn"))
-        tls.allowedHostnames = Blanks.items(settings.text("peer-cert-allowed-hostname"))
         tls.checksAddress = !settings.boolean("peer-skip-client-san-verification")
         tls.trustsAnyServer = isAutomatic("peer-", settings)
         return tls
@@ -49,6 +40,10 @@ enum TLSOptions {
         let old = settings.given(prefix + "ca-file")
         tls.trustedCAFile = settings.given(prefix + "trusted-ca-file") ?? old
         tls.requiresCertificate = settings.boolean(prefix + "client-cert-auth") || old != nil
+        let side = prefix.isEmpty ? "client-" : prefix
+        tls.revocationFile = settings.given(side + "crl-file")
+        tls.allowedCommonNames = Blanks.items(settings.text(side + "cert-allowed-cn"))
+        tls.allowedHostnames = Blanks.items(settings.text(side + "cert-allowed-hostname"))
         tls.cipherSuites = Blanks.items(settings.text("cipher-suites")).compactMap { CipherSuite($0) }
         tls.minimumVersion = TLSSettings.Version(rawValue: settings.text("tls-min-version")) ?? .tls12
         tls.maximumVersion = TLSSettings.Version(rawValue: settings.text("tls-max-version")) ?? .tls13
@@ -149,37 +144,33 @@ enum TLSOptions {
             ("peer-", "peer", settings.urls("listen-peer-urls")),
         ] {
             if settings.boolean(prefix + "auto-tls"), settings.isGiven(prefix + "cert-file") {
-                notices.append(StartupLogEvent(.warning, "embed", "ignoring \(kind) auto TLS since certs given"))
+                notices.log(.warning, "ignoring \(kind) auto TLS since certs given", label: "embed")
             }
             let tls = prefix.isEmpty ? clients(settings) : peers(settings)
             if tls.requiresCertificate, tls.trustedCAFile == nil {
-                notices.append(
-                    StartupLogEvent(
-                        .warning, "embed",
-                        "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts"
-                    ))
+                notices.log(
+                    .warning,
+                    "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts",
+                    label: "embed")
             }
             for url in urls where !url.scheme.isEncrypted {
                 if settings.isGiven(prefix + "cert-file") {
-                    notices.append(
-                        StartupLogEvent(
-                            .warning, "embed",
-                            "The scheme of \(kind) url \(url.text) is HTTP while peer key/cert files are presented. Ignored \(prefix.isEmpty ? "" : "peer ")key/cert files."
-                        ))
+                    notices.log(
+                        .warning,
+                        "The scheme of \(kind) url \(url.text) is HTTP while peer key/cert files are presented. Ignored \(prefix.isEmpty ? "" : "peer ")key/cert files.",
+                        label: "embed")
                 }
                 if settings.boolean(prefix + "client-cert-auth") {
-                    notices.append(
-                        StartupLogEvent(
-                            .warning, "embed",
-                            "The scheme of \(kind) url \(url.text) is HTTP while client cert auth (--\(prefix)client-cert-auth) is enabled. "
-                                + "Ignored client cert auth for this url."))
+                    notices.log(
+                        .warning,
+                        "The scheme of \(kind) url \(url.text) is HTTP while client cert auth (--\(prefix)client-cert-auth) is enabled. "
+                            + "Ignored client cert auth for this url.", label: "embed")
                 }
                 guard kind == "peer", !url.scheme.isSocketFile, !url.isLoopback else { continue }
-                notices.append(
-                    StartupLogEvent(
-                        .warning, "embed",
-                        "\(url.text) accepts peers without TLS: any host that reaches it can read all data and act as a member. Use https and "
-                            + "--peer-client-cert-auth, or an isolated network."))
+                notices.log(
+                    .warning,
+                    "\(url.text) accepts peers without TLS: any host that reaches it can read all data and act as a member. Use https and "
+                        + "--peer-client-cert-auth, or an isolated network.", label: "embed")
             }
         }
         return notices

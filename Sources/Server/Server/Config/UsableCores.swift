@@ -44,9 +44,3 @@ enum Cgroup {
         }
     }
 }
-
-extension HostEnvironment {
-    var usableCores: UsableCores { UsableCores(read: readText) }
-
-    func readText(_ path: String) -> String? { if case .text(let text) = readFile(path) { text } else { nil } }
-}

@@ -12,7 +12,6 @@ package struct GatewayOptions: Equatable, Sendable {
     /// The CA that must have signed the certificates of endpoints found in DNS; empty for the system's CAs.
     package var trustedCAFile = ""
 
-    package init() {}
 }
 
 /// The result of parsing the gateway's command line: run, or print a text and exit.
@@ -69,7 +68,7 @@ enum GatewayLaunch: Equatable {
                 self = .run(try GatewayOptions(flags))
             }
         } catch {
-            self = Self.usageError(error.text)
+            self = .exit(code: 1, stdout: "", stderr: "Error: \(error.text)\n\(Self.startUsage)\n\(error.text)\n")
         }
     }
 
@@ -90,9 +89,6 @@ enum GatewayLaunch: Equatable {
     private static let flags =
         valueFlags.map { Flag($0, kind: .string(), usage: "") } + [Flag("insecure-discovery", kind: .bool, usage: ""), Flag.help]
 
-    private static func usageError(_ reason: String) -> GatewayLaunch {
-        .exit(code: 1, stdout: "", stderr: "Error: \(reason)\n\(startUsage)\n\(reason)\n")
-    }
 }
 
 extension GatewayOptions {

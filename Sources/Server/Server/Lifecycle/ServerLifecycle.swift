@@ -153,7 +153,7 @@ final class ServerLifecycle: @unchecked Sendable {
         let mayFallBack =
             configuration.discovery.token != nil && configuration.discovery.fallsBackToProxy && !directory.isInitialised
         if configuration.isProxy || mayFallBack { return 1 }
-        return configuration.ioThreads ?? HostEnvironment.live.usableCores.defaultIOThreads
+        return configuration.ioThreads ?? UsableCores(read: HostEnvironment.live.readText).defaultIOThreads
     }
 
     private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {

@@ -1,4 +1,5 @@
 import Glibc
+import GoCompat
 import Logging
 
 /// etcd's classic log format: `2026-11-21 07:47:33.199688 I | embed: ready to serve client requests`.
@@ -50,9 +51,7 @@ package enum ClassicLogLine {
             if byte >= 0x20, byte != 0x7f {
                 line.append(byte)
             } else {
-                line.append(contentsOf: "\\x".utf8)
-                if byte < 0x10 { line.append(UInt8(ascii: "0")) }
-                line.append(contentsOf: String(byte, radix: 16).utf8)
+                line.append(contentsOf: ("\\x" + GoFormat.hex(UInt64(byte), width: 2)).utf8)
             }
         }
     }

@@ -34,7 +34,6 @@ package enum LogFormat: String, Sendable {
 /// Formats log events as lines and passes them to the writers. Logging never blocks; see `LineWriter`.
 package struct LineLogHandler: LogHandler {
     package var metadata: Logger.Metadata = [:]
-    package var metadataProvider: Logger.MetadataProvider?
     /// The package name etcd would show: `embed`, `etcdserver/membership`.
     private let label: String
     private let format: LogFormat
@@ -62,9 +61,7 @@ package struct LineLogHandler: LogHandler {
     }
 
     package func log(event: LogEvent) {
-        var all = metadata
-        if let provided = metadataProvider?.get() { all.merge(provided) { _, new in new } }
-        if let given = event.metadata { all.merge(given) { _, new in new } }
+        let all = metadata.merging(event.metadata ?? [:]) { _, new in new }
         for entry in entries(event.message.description, all) {
             let line = format.bytes(level: event.level, label: label, entry, caller: "\(event.file):\(event.line)")
             for writer in writers { writer.write(line, isLast: event.level == .critical) }
@@ -81,18 +78,5 @@ package struct LineLogHandler: LogHandler {
             if format == .text { entry.message += " \(name)=\(value)" } else { entry.add(name, "\(value)") }
         }
         return [entry]
-    }
-}
-
-extension ServerConfiguration.LogLevel {
-    /// swift-log has nothing above critical.
-    package var loggerLevel: Logger.Level {
-        switch self {
-        case .debug: .debug
-        case .info: .info
-        case .warn: .warning
-        case .error: .error
-        case .dpanic, .panic, .fatal: .critical
-        }
     }
 }

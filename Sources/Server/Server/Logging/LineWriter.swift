@@ -124,9 +124,7 @@ package final class LineWriter: Sendable {
                 defer { queue.dropped = 0 }
                 return [Item(line: [], dropped: queue.dropped)]
             }
-            var items: [Item] = []
-            swap(&items, &queue.items)
-            return items
+            return exchange(&queue.items, with: [])
         }
     }
 
@@ -135,14 +133,9 @@ package final class LineWriter: Sendable {
         let descriptor: Int32
         let dropReport: DropReporter
         /// Dropped lines that have not been reported yet.
-        private var dropped = 0
+        var dropped = 0
         /// The last line was only partly written.
-        private var isMidLine = false
-
-        init(descriptor: Int32, dropReport: @escaping DropReporter) {
-            self.descriptor = descriptor
-            self.dropReport = dropReport
-        }
+        var isMidLine = false
 
         mutating func put(_ line: [UInt8], dropped more: Int) {
             dropped += more

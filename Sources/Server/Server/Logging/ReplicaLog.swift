@@ -202,10 +202,7 @@ final class ReplicaLog: Sendable {
         case .becameLeader: break
         case .becameFollower(let term, _): raft.info("\(member) became follower at term \(term)")
         case .leaderChanged(let term, let new):
-            let old = leader.withLock { leader in
-                defer { leader = new == .none ? nil : new }
-                return leader
-            }
+            let old = leader.withLock { exchange(&$0, with: new == .none ? nil : new) }
             if let old, new != old { writeLeader("\(member) lost leader \(old) at term \(term)") }
             // The `becameLeader` event has already logged this member's own election.
             if new != .none, new != member { writeLeader("\(member) elected leader \(new) at term \(term)") }
