@@ -1,6 +1,9 @@
+import ClientAPI
 import HTTPTransport
 import NIOConcurrencyHelpers
 import NIOCore
+import ReplicaCore
+import ReplicaRuntime
 
 /// Checks with a quorum of the initial members that this member may bootstrap, before it creates a Raft log.
 ///
@@ -14,12 +17,12 @@ struct BootstrapQuorum: Sendable {
     let client: PeerClient
     let log: @Sendable (String) -> Void
     /// The other members that have said that they wait.
-    fileprivate let waiting = NIOLockedValueBox(Set<UInt64>())
+    private let waiting = NIOLockedValueBox(Set<UInt64>())
 
     /// The number of other members that must have responded.
     var requiredResponses: Int { bootstrap.members.count / 2 }
 
-    fileprivate var others: [BootstrapCluster.Member] { bootstrap.members.filter { $0.id != bootstrap.localID } }
+    private var others: [BootstrapCluster.Member] { bootstrap.members.filter { $0.id != bootstrap.localID } }
 
     /// Blocks until the cluster may be bootstrapped.
     ///
@@ -79,12 +82,7 @@ struct BootstrapQuorum: Sendable {
 
     /// The responses of the members that reply within one second.
     private func queryOtherMembers() async -> [(url: String, cluster: RunningCluster)] {
-        await withTaskGroup(of: (url: String, cluster: RunningCluster)?.self) { group in
-            for member in others { group.addTask { await query(of: member) } }
-            var responses: [(url: String, cluster: RunningCluster)] = []
-            for await response in group { if let response { responses.append(response) } }
-            return responses.sorted { $0.url < $1.url }
-        }
+        await PeerClient.responses(of: others) { await query(of: $0) }.sorted { $0.url < $1.url }
     }
 
     private func query(of member: BootstrapCluster.Member) async -> (url: String, cluster: RunningCluster)? {
@@ -100,24 +98,23 @@ struct BootstrapQuorum: Sendable {
         return (url, RunningCluster(clusterID: bootstrap.clusterID, members: []))
     }
 
-    fileprivate func waitingPath(of member: UInt64) -> String {
+    private func waitingPath(of member: UInt64) -> String {
         "/etclite/bootstrap/\(MemberIdentity.text(bootstrap.clusterID))/\(MemberIdentity.text(member))"
     }
-}
 
-/// Records on the peer port which other initial members wait for a quorum.
-final class BootstrapQuorumHandler: HTTPResponder {
-    private let quorum: BootstrapQuorum
-    private let next: any HTTPResponder
-
-    /// - Parameter next: Serves all other requests.
-    init(_ quorum: BootstrapQuorum, next: any HTTPResponder) { (self.quorum, self.next) = (quorum, next) }
-
-    func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
-        guard let member = quorum.others.first(where: { quorum.waitingPath(of: $0.id) == request.target }) else {
-            return next.respond(to: request, on: exchange)
+    /// The handler of the peer port during the wait. It lists the initial members without client URLs, and records which of them
+    /// wait too.
+    func makeHandler(_ configuration: ClientAPIConfiguration) -> PortHandler {
+        let members = bootstrap.members.map { MemberRecord(id: $0.id, name: $0.name, peerURLs: $0.peerURLs, clientURLs: []) }
+        let next = PeerHandler(configuration: configuration) {
+            PeerPortInfo(clusterID: bootstrap.clusterID, clusterVersion: "", members: members, now: WallClock.systemTime)
         }
-        quorum.waiting.withLockedValue { _ = $0.insert(member.id) }
-        exchange.respond(.ok, nil)
+        return PortHandler { request, exchange in
+            guard let member = others.first(where: { waitingPath(of: $0.id) == request.target }) else {
+                return next.respond(to: request, on: exchange)
+            }
+            waiting.withLockedValue { _ = $0.insert(member.id) }
+            exchange.respond(.ok, nil)
+        }
     }
 }

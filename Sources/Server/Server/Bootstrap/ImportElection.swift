@@ -95,7 +95,7 @@ struct ImportElection {
 
     private func publish(_ vote: ImportVote) throws {
         try client.loop.submit { [serve, isVoteRead] in
-            serve(ImportVoteHandler(vote, next: BootstrapHandler()) { isVoteRead.withLockedValue { $0 = true } })
+            serve(vote.makeHandler(next: PortHandler.unavailable) { isVoteRead.withLockedValue { $0 = true } })
         }.wait()
     }
 
@@ -212,7 +212,7 @@ struct ImportElection {
         }
         if isForced || source.members.count == 1 { return }
         let clusters = try client.wait { [client] in
-            await Self.responses(of: urls) { url -> RunningCluster? in
+            await PeerClient.responses(of: urls) { url -> RunningCluster? in
                 // A member that still runs etcd lists client URLs for everybody.
                 guard try await client.importVote(at: url, seconds: 1) != nil else { return nil }
                 return try await client.cluster(at: url, seconds: 1)
@@ -247,17 +247,6 @@ struct ImportElection {
         return "member \(MemberID(id)) (\(details))"
     }
 
-    /// Sends a request to all URLs at once, and returns the successful responses.
-    fileprivate static func responses<Value: Sendable>(
-        of urls: Set<String>, _ request: @escaping @Sendable (String) async throws -> Value?
-    ) async -> [Value] {
-        await withTaskGroup(of: Value?.self) { group in
-            for url in urls { group.addTask { try? await request(url) } }
-            var values: [Value] = []
-            for await value in group { if let value { values.append(value) } }
-            return values
-        }
-    }
 }
 
 /// Fetches the votes of the other members in rounds.
@@ -317,37 +306,32 @@ extension ServerConfiguration {
 extension PeerClient {
     /// The vote of the member at a peer URL; nil if it was not imported from etcd.
     func importVote(at url: String, seconds: Int) async throws -> ImportVote? {
-        let response = try await get(ImportVoteHandler.path, at: url, seconds)
+        let response = try await get(ImportVote.path, at: url, seconds)
         return response.status == 200 ? try? CheckedJSON.decode(ImportVote.self, from: response.body) : nil
     }
 
     /// One vote of each other member of the same cluster that responds.
     fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> [ImportVote] {
         var seen = Set([own.member])
-        return await ImportElection.responses(of: urls) { try await importVote(at: $0, seconds: 1) }.filter {
+        return await Self.responses(of: urls) { try await importVote(at: $0, seconds: 1) }.filter {
             $0.cluster == own.cluster && seen.insert($0.member).inserted
         }
     }
 }
 
-/// Serves an imported member's vote on the peer port, to anybody who may read the member list there. It does so for good, because
-/// another member may be imported much later.
-final class ImportVoteHandler: HTTPResponder {
-    static let path = "/etcd-import"
+extension ImportVote {
+    fileprivate static let path = "/etcd-import"
 
-    private let body: ByteBuffer
-    private let next: any HTTPResponder
-    private let onRead: () -> Void
-
+    /// Serves an imported member's vote on the peer port, to anybody who may read the member list there. It does so for good,
+    /// because another member may be imported much later.
+    ///
     /// - Parameter next: Serves all other requests.
-    init(_ vote: ImportVote, next: any HTTPResponder, onRead: @escaping () -> Void = {}) {
-        body = ByteBuffer(bytes: (try? JSONEncoder().encode(vote)) ?? Data())
-        (self.next, self.onRead) = (next, onRead)
-    }
-
-    func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
-        guard request.verb == .get, request.target == Self.path else { return next.respond(to: request, on: exchange) }
-        onRead()
-        exchange.respond(.ok, .json, body: body)
+    func makeHandler(next: any HTTPResponder, onRead: @escaping () -> Void = {}) -> any HTTPResponder {
+        let body = ByteBuffer(bytes: (try? JSONEncoder().encode(self)) ?? Data())
+        return PortHandler { request, exchange in
+            guard request.verb == .get, request.target == Self.path else { return next.respond(to: request, on: exchange) }
+            onRead()
+            exchange.respond(.ok, .json, body: body)
+        }
     }
 }

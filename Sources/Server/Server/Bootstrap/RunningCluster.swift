@@ -96,6 +96,18 @@ struct PeerClient: Sendable {
         try await http.response(to: request, maxBodyBytes: 1 << 20)
     }
 
+    /// Sends a request to all peers at once, and returns the successful responses.
+    static func responses<Peer: Sendable, Value: Sendable>(
+        of peers: some Sequence<Peer>, _ request: @escaping @Sendable (Peer) async throws -> Value?
+    ) async -> [Value] {
+        await withTaskGroup(of: Value?.self) { group in
+            for peer in peers { group.addTask { try? await request(peer) } }
+            var values: [Value] = []
+            for await value in group { if let value { values.append(value) } }
+            return values
+        }
+    }
+
     /// - Throws: `CancellationError`.
     func pause(milliseconds: Int) throws { try wait { try await Task.sleep(for: .milliseconds(milliseconds)) } }
 
@@ -109,10 +121,9 @@ struct PeerClient: Sendable {
     func wait<Value: Sendable>(for operation: @escaping @Sendable () async throws -> Value) throws -> Value {
         // Check here too, or a series of short operations would never notice the cancellation.
         if isCancelled() { throw CancellationError() }
-        let promise = loop.makePromise(of: Value.self)
-        promise.completeWithTask { try await operation() }
+        let result = loop.makeFutureWithTask(operation)
         let isComplete = ConditionLock(value: false)
-        promise.futureResult.whenComplete { _ in
+        result.whenComplete { _ in
             isComplete.lock()
             isComplete.unlock(withValue: true)
         }
@@ -120,6 +131,6 @@ struct PeerClient: Sendable {
             if isCancelled() { throw CancellationError() }
         }
         isComplete.unlock()
-        return try promise.futureResult.wait()
+        return try result.wait()
     }
 }

@@ -42,6 +42,8 @@ final class ServerLifecycle: @unchecked Sendable {
     private var clients: ClientLoops?
     /// Accessed on the event loop.
     private var peerListener: Listener?
+    /// The handler of the peer port, which exists before the replica does. Accessed on the event loop.
+    private lazy var peerGate = ReadyGate(loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds)
     /// Accessed on the event loop.
     private var replica: ReplicaService?
     /// The maximum number of concurrent client connections.
@@ -80,12 +82,12 @@ final class ServerLifecycle: @unchecked Sendable {
             jwtProvider = try configuration.tokens.makeProvider()
             let certificates = try Certificates(configuration)
             self.certificates = certificates
-            let handlers = try bindAll(certificates)
+            let clients = try bindAll(certificates)
             certificates.startPolling()
-            if configuration.isProxy { return try becomeProxy(handlers, of: proxyPeerURLs()) }
+            if configuration.isProxy { return try becomeProxy(clients, of: proxyPeerURLs()) }
             let imported = try configuration.openImport(in: directory).map { files in
                 ImportElection(
-                    files: files, client: peerClient, configuration: configuration, serve: { handlers.value.peers.open($0) },
+                    files: files, client: peerClient, configuration: configuration, serve: { self.peerGate.open($0) },
                     listen: { self.peerListener?.secondaryProtocol = $0 })
             }
             if !directory.isInitialised, imported == nil {
@@ -95,8 +97,8 @@ final class ServerLifecycle: @unchecked Sendable {
                     try discover()
                 } catch DiscoveryError.clusterIsFull(let initialMembers) where configuration.discovery.fallsBackToProxy {
                     Logger(label: "etcdmain").notice("discovery cluster full, falling back to proxy")
-                    try closePeerPort()
-                    return try becomeProxy(handlers, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
+                    try loop.submit { self.peerListener.take()?.close() }.wait()
+                    return try becomeProxy(clients, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
                 }
             }
             // Only a new member is rejected, to catch a wrong flag. For an existing one, the archiver reports the failure.
@@ -114,7 +116,7 @@ final class ServerLifecycle: @unchecked Sendable {
             if let old = directory.previousLogDirectory {
                 embed.notice("moved the Raft log from \(old) to \(directory.logDirectory)")
             }
-            try openReplica(handlers, imported)
+            try openReplica(clients, imported)
         } catch let failure as StartupError {
             ServerLifecycle.die(
                 failure.reason, further: discovered?.wasRegistered == true ? configuration.alreadyRegisteredEvents : [])
@@ -142,12 +144,6 @@ final class ServerLifecycle: @unchecked Sendable {
 
     // MARK: Ports
 
-    /// The request handlers of the client and peer ports. They exist before the replica does.
-    struct PortHandlers {
-        let clients: ClientLoops
-        let peers: ReadyGate
-    }
-
     /// A proxy forwards on one loop, and it is too late to drop the others when discovery falls back to one.
     private var connectionLoopCount: Int {
         let mayFallBack =
@@ -156,17 +152,11 @@ final class ServerLifecycle: @unchecked Sendable {
         return configuration.ioThreads ?? UsableCores(read: HostEnvironment.live.readText).defaultIOThreads
     }
 
-    private func bindAll(_ certificates: Certificates) throws -> NIOLoopBound<PortHandlers> {
-        let api = api
-        let timeout = configuration.requestTimeoutMilliseconds
+    private func bindAll(_ certificates: Certificates) throws -> ClientLoops {
         let loopCount = connectionLoopCount
         let clients = try ClientLoops(count: loopCount, replicaLoop: loop, api: api, memory: configuration.memory)
         self.clients = clients
         if loopCount > 1 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
-        let handlers = try loop.submit { [loop] in
-            NIOLoopBound(
-                PortHandlers(clients: clients, peers: ReadyGate(loop: loop, timeoutMilliseconds: timeout)), eventLoop: loop)
-        }.wait()
         var limit = HostEnvironment.live.fileDescriptorLimit()
         limit -= min(limit, UInt64(loopCount * ClientLoops.descriptorsPerLoop))
         let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
@@ -174,8 +164,7 @@ final class ServerLifecycle: @unchecked Sendable {
             let limits = limits(maxConnections: descriptors.peers)
             let listener = try loop.submit { [loop, memory = configuration.memory] in
                 let listener = Listener(
-                    responder: handlers.value.peers, limits: limits, loop: loop,
-                    budget: MemoryBudget(maxBytes: memory.peerBytes))
+                    responder: self.peerGate, limits: limits, loop: loop, budget: MemoryBudget(maxBytes: memory.peerBytes))
                 listener.logRejectedHandshakes(endpoint: "peer")
                 listener.secondaryProtocol = PeerLinks.unavailable
                 self.peerListener = listener
@@ -198,7 +187,7 @@ final class ServerLifecycle: @unchecked Sendable {
             clients, to: configuration.listenClientURLs.dropLast(httpURLs.count),
             limits(maxConnections: max(1, maxClientConnections - httpConnections), servesV3: true)
         ) { router in
-            httpURLs.isEmpty ? router as any HTTPResponder : GRPCPortHandler(router)
+            httpURLs.isEmpty ? router as any HTTPResponder : PortHandler.grpcOnly(router)
         } configure: { [calls = configuration.grpcLimits] listener, part in
             part.router.listener = listener
             let server = GRPCServer(
@@ -217,8 +206,8 @@ final class ServerLifecycle: @unchecked Sendable {
         try bind(clients, to: httpURLs, limits(maxConnections: httpConnections, servesV3: true), responder: { $0 })
         try bind(
             clients, to: configuration.listenMetricsURLs, limits(maxConnections: descriptors.metrics),
-            responder: { MetricsHandler($0) })
-        return handlers
+            responder: { PortHandler($0.respondOnMetricsPort) })
+        return clients
     }
 
     private func limits(maxConnections: Int, servesV3: Bool = false) -> HTTPServerLimits {
@@ -284,7 +273,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     // MARK: Replica
 
-    private func openReplica(_ handlers: NIOLoopBound<PortHandlers>, _ imported: ImportElection?) throws {
+    private func openReplica(_ clients: ClientLoops, _ imported: ImportElection?) throws {
         var settings = configuration.replica
         if let imported { settings.joinPeers = try imported.run() }
         let importVote = imported?.files.vote
@@ -294,7 +283,7 @@ final class ServerLifecycle: @unchecked Sendable {
         if !isMember {
             // Before the cluster is asked to add this member.
             try directory.requireNoRemains()
-            let bootstrap = try resolveBootstrapCluster(handlers)
+            let bootstrap = try resolveBootstrapCluster()
             settings.member = MemberID(bootstrap.localID)
             settings.cluster = ClusterID(bootstrap.clusterID)
             settings.isJoining = bootstrap.isJoining
@@ -315,7 +304,7 @@ final class ServerLifecycle: @unchecked Sendable {
                         self.replica = $0
                         self.lifecycleLog.opened(member: $0.status.memberID)
                     }, onRemoved: { self.exitAfterRemoval() },
-                    onPublished: { self.serve(handlers.value.clients) })
+                    onPublished: { self.serve(clients) })
             }
         }
         func openRepairingLog() throws(StorageError) -> ReplicaService {
@@ -325,7 +314,7 @@ final class ServerLifecycle: @unchecked Sendable {
             }
         }
         let healer = Healer(directory: directory, configuration: configuration, client: peerClient) {
-            try self.loop.submit { self.beginHealing(handlers.value) }.wait()
+            try self.loop.submit { self.beginHealing(clients) }.wait()
         }
         let service = try isMember ? healer.healing(openRepairingLog) : open()
         // Serve peers from here on. Clients are served once the member is published.
@@ -333,27 +322,27 @@ final class ServerLifecycle: @unchecked Sendable {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
             let peers = PeerHandler(configuration: self.api) { PeerPortInfo(service.status, members: service.members) }
             peers.snapshots = HealingSnapshotEndpoint(service)
-            handlers.value.peers.open(importVote.map { ImportVoteHandler($0, next: peers) } ?? peers)
-            try handlers.value.clients.attach(service)
+            self.peerGate.open(importVote.map { $0.makeHandler(next: peers) } ?? peers)
+            try clients.attach(service)
         }.wait()
         do { try EtcdMarker.create(in: directory.member) } catch { embed.warning("\(error); the next start tries again") }
     }
 
-    private func beginHealing(_ handlers: PortHandlers) {
-        handlers.clients.onEach { $0.router.beginHealing() }
+    private func beginHealing(_ clients: ClientLoops) {
+        clients.onEach { $0.router.beginHealing() }
         // Another member that heals must not wait for this one.
-        handlers.peers.open(BootstrapHandler())
+        peerGate.open(PortHandler.unavailable)
         healingReports = healingReports ?? Watchdog.reportHealing(environment, on: loop)
     }
 
     /// Determines the members of the cluster that this member bootstraps or joins.
     ///
     /// - Throws: `CancellationError` when a shutdown signal arrives.
-    private func resolveBootstrapCluster(_ handlers: NIOLoopBound<PortHandlers>) throws -> BootstrapCluster {
+    private func resolveBootstrapCluster() throws -> BootstrapCluster {
         let log = Logger(label: "etcdserver")
         let client = peerClient
         if !configuration.joinPeers.isEmpty {
-            try loop.submit { handlers.value.peers.open(BootstrapHandler()) }.wait()
+            try loop.submit { self.peerGate.open(PortHandler.unavailable) }.wait()
             let join = PeersJoin(
                 name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
                 peers: configuration.joinPeers.map(\.text), client: client
@@ -361,7 +350,7 @@ final class ServerLifecycle: @unchecked Sendable {
             return try join.join()
         }
         guard configuration.initialClusterState == .new else {
-            try loop.submit { handlers.value.peers.open(BootstrapHandler()) }.wait()
+            try loop.submit { self.peerGate.open(PortHandler.unavailable) }.wait()
             try discover()
             return try configuration.joinExistingCluster(discovered?.cluster, using: client) { log.warning("\($0)") }
         }
@@ -371,9 +360,7 @@ final class ServerLifecycle: @unchecked Sendable {
             ?? configuration.bootstrapCluster()
         guard bootstrap.members.count > 1 else { return bootstrap }
         let quorum = BootstrapQuorum(bootstrap: bootstrap, client: client) { log.notice("\($0)") }
-        try loop.submit {
-            handlers.value.peers.open(BootstrapQuorumHandler(quorum, next: PeerHandler(bootstrap, configuration: self.api)))
-        }.wait()
+        try loop.submit { self.peerGate.open(quorum.makeHandler(self.api)) }.wait()
         try quorum.waitForQuorum()
         return bootstrap
     }
@@ -416,12 +403,6 @@ final class ServerLifecycle: @unchecked Sendable {
         // Start the watchdog only now: systemd does not expect pings earlier, and if it reads slowly they could crowd out
         // READY=1.
         Watchdog.start(environment, on: loop)
-    }
-
-    private func closePeerPort() throws {
-        try loop.submit {
-            self.peerListener.take()?.close()
-        }.wait()
     }
 
     private var api: ClientAPIConfiguration {
@@ -483,9 +464,7 @@ final class ServerLifecycle: @unchecked Sendable {
         try? loop.submit { self.peerListener?.close() }.wait()
         lifecycleLog.closed()
     }
-}
 
-extension ServerLifecycle {
     /// Logs the reason and exits without running exit handlers, because other threads may be in the middle of a write.
     static func die(_ reason: String, further: [StartupLogEvent] = []) -> Never {
         // The log accepts no line after a critical one, so use the error level when more lines follow.
@@ -537,9 +516,7 @@ extension ServerLifecycle {
     }
 
     /// Starts the proxy and routes all client requests to it.
-    ///
-    /// - Parameter handlers: The handlers of the ports that are already bound.
-    private func becomeProxy(_ handlers: NIOLoopBound<PortHandlers>, of peers: [String]) throws {
+    private func becomeProxy(_ clients: ClientLoops, of peers: [String]) throws {
         var proxy = configuration.proxy
         proxy.maxConnections = FileDescriptorBudget.maxUpstreamConnections(
             limit: HostEnvironment.live.fileDescriptorLimit(), clients: maxClientConnections)
@@ -548,13 +525,12 @@ extension ServerLifecycle {
         let cluster = ProxiedCluster(peers, file: file, client: peerClient)
         let policy = BrowserPolicy(origins: api.corsOrigins, hosts: api.hostWhitelist)
         // A process that may become a proxy has one connection loop.
-        let part = try self.loop.submit { handlers.value.clients.parts[0] }.wait()
+        let part = clients.parts[0]
         let loop = part.eventLoop
-        let forwarding = proxy
         let http = try HTTPClient(eventLoop: loop, tls: upstreamTLSPolicy())
-        try loop.submit {
+        try loop.submit { [proxy] in
             let handler = ProxyHandler(
-                forwarding, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
+                proxy, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
                 writeProcessMetrics: { ProcessMetricsWriter.write(into: &$0) }, fetch: { await cluster.clientURLs() })
             part.value.forwarder = handler
             part.value.grpcServer?.responder = V2OnlyResponder()
