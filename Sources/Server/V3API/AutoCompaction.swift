@@ -41,10 +41,9 @@ package final class AutoCompaction {
 
     package func start() {
         if retention == .all { return }
-        let compaction = NIOLoopBound(self, eventLoop: context.loop)
-        context.loop.scheduleTask(in: interval) {
-            compaction.value.compactIfDue()
-            compaction.value.start()
+        context.loop.assumeIsolated().scheduleTask(in: interval) { [self] in
+            compactIfDue()
+            start()
         }
     }
 

@@ -34,8 +34,7 @@ final class RequireLeaderMonitor {
 
     private func scheduleCheck() {
         isCheckScheduled = true
-        let monitor = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .seconds(1)) { monitor.value.checkLeader() }
+        loop.assumeIsolated().scheduleTask(in: .seconds(1), checkLeader)
     }
 
     private func checkLeader() {
@@ -43,9 +42,7 @@ final class RequireLeaderMonitor {
         streams.removeAll { $0.caller == nil }
         secondsWithoutLeader = replica.status.leader == 0 ? secondsWithoutLeader + 1 : 0
         if secondsWithoutLeader >= maxSecondsWithoutLeader {
-            let ended = streams
-            streams = []
-            for stream in ended where stream.caller != nil { stream.end() }
+            for stream in exchange(&streams, with: []) where stream.caller != nil { stream.end() }
         }
         if !streams.isEmpty { scheduleCheck() }
     }

@@ -22,7 +22,7 @@ package final class ServiceContext {
     package let traffic: TrafficMonitor
     package let metrics: V3Metrics
     /// The listener's memory budget, once there is a listener.
-    package var budget: MemoryBudget
+    package var budget = MemoryBudget()
     package let loop: any EventLoop
 
     /// - Parameter hasher: Shared by both APIs, so that only one password is hashed at a time.
@@ -40,7 +40,6 @@ package final class ServiceContext {
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.settings = settings
         metrics = V3Metrics(slowRequests: SlowRequestLog(settings.slowRequests, shared: shared, write: settings.logSlowRequest))
-        budget = MemoryBudget()
         self.loop = loop
     }
 
@@ -96,6 +95,12 @@ package final class ServiceContext {
     /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.
     var mayRejectOnStaleState: Bool {
         (gate.hasUsers || !cluster.alarms.isEmpty) && replica.status.leader != 0
+    }
+
+    /// The alarms in the log, and CORRUPT for each quarantined member. Only the former restrict writes.
+    package var reportedAlarms: [MemberAlarm] {
+        let logged = cluster.alarms
+        return logged + replica.quarantinedMembers.map { MemberAlarm(member: $0, kind: .corrupt) }.filter { !logged.contains($0) }
     }
 
     /// Checks the alarms and the quota before a write.

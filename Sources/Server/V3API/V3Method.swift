@@ -44,9 +44,20 @@ extension RequestStream {
 
 /// A v3 method: its handler and its JSON mapping. A class, so that a lookup copies nothing.
 final class V3Method {
+    typealias Serve = (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void
+    typealias Open = (V3Caller, any ResponseStream) -> any RequestStream
+
     enum Handler {
-        case unary((ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void)
-        case stream((V3Caller, any ResponseStream) -> any RequestStream)
+        case unary(Serve)
+        case stream(Open)
+
+        /// A unary handler that either throws or calls its completion.
+        static func throwing(_ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) throws(V3Error) -> Void) -> Self
+        {
+            .unary { message, caller, completion in
+                do throws(V3Error) { try serve(message, caller, completion) } catch { completion(.failure(error)) }
+            }
+        }
     }
 
     /// The gRPC path, such as `/etcdserverpb.KV/Range`.

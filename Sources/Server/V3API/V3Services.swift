@@ -5,7 +5,12 @@ import ReplicaCore
 import SwiftProtobuf
 
 /// Discards the requests of a call that was rejected when it opened.
-private final class DiscardingStream: RequestStream {
+private final class RejectedStream: RequestStream {
+    /// Finishes in a later tick: the transport cannot end a call while opening it.
+    init(_ responseStream: any ResponseStream, _ error: V3Error, on loop: any EventLoop) {
+        loop.assumeIsolated().execute { responseStream.finish(error) }
+    }
+
     func receive(_ message: ByteBuffer) {}
 }
 
@@ -47,8 +52,7 @@ package final class V3Services {
 
     /// Opens a streaming call.
     func open(
-        _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ caller: V3Caller,
-        _ responseStream: any ResponseStream
+        _ open: @escaping V3Method.Open, _ caller: V3Caller, _ responseStream: any ResponseStream
     ) -> any RequestStream {
         if caller.requiresLeader {
             leaderMonitor.add(caller) { [weak caller, weak responseStream] in
@@ -73,27 +77,24 @@ package final class V3Services {
 
     private func addKVAndWatch() {
         let (context, kv) = (context, KVService(context))
-        let json = JSONTranscoder.self
         add(
-            "KV/Range", ["kv/range"], .v3KeysAsUser, json.of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeResponse.self),
-            .unary(kv.range))
+            "KV/Range", ["kv/range"], .v3KeysAsUser, .of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeResponse.self),
+            .throwing(kv.range))
         add(
-            "KV/Put", ["kv/put"], .v3KeysAsUser, json.of(Etcdserverpb_PutRequest.self, Etcdserverpb_PutResponse.self),
-            .unary(kv.put))
+            "KV/Put", ["kv/put"], .v3KeysAsUser, .of(Etcdserverpb_PutRequest.self, Etcdserverpb_PutResponse.self),
+            .throwing(kv.put))
         add(
             "KV/DeleteRange", ["kv/deleterange"], .v3KeysAsUser,
-            json.of(Etcdserverpb_DeleteRangeRequest.self, Etcdserverpb_DeleteRangeResponse.self), .unary(kv.deleteRange))
-        add(
-            "KV/Txn", ["kv/txn"], .v3KeysAsUser, json.of(Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self),
-            .unary(kv.txn))
+            .of(Etcdserverpb_DeleteRangeRequest.self, Etcdserverpb_DeleteRangeResponse.self), .throwing(kv.deleteRange))
+        add("KV/Txn", ["kv/txn"], .v3KeysAsUser, .of(Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self), .unary(kv.txn))
         add(
             "KV/Compact", ["kv/compaction"], .rootOf(.v3, .local),
-            json.of(Etcdserverpb_CompactionRequest.self, Etcdserverpb_CompactionResponse.self), .unary(kv.compact))
+            .of(Etcdserverpb_CompactionRequest.self, Etcdserverpb_CompactionResponse.self), .throwing(kv.compact))
         add(
-            "KV/RangeStream", [], .v3KeysAsUser, json.of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeStreamResponse.self),
+            "KV/RangeStream", [], .v3KeysAsUser, .of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeStreamResponse.self),
             .stream { RangeStreamCall(context, $0, $1) })
         add(
-            "Watch/Watch", ["watch"], .keys(.v3), json.of(Etcdserverpb_WatchRequest.self, Etcdserverpb_WatchResponse.self),
+            "Watch/Watch", ["watch"], .keys(.v3), .of(Etcdserverpb_WatchRequest.self, Etcdserverpb_WatchResponse.self),
             .stream { WatchCall(context, $0, $1) })
     }
 
@@ -101,7 +102,7 @@ package final class V3Services {
         let (context, lease) = (context, LeaseService(context))
         add(
             "Lease/LeaseGrant", ["lease/grant"], .v3KeysAsUser,
-            .of(Etcdserverpb_LeaseGrantRequest.self, Etcdserverpb_LeaseGrantResponse.self), .unary(lease.grant))
+            .of(Etcdserverpb_LeaseGrantRequest.self, Etcdserverpb_LeaseGrantResponse.self), .throwing(lease.grant))
         add(
             "Lease/LeaseRevoke", ["lease/revoke", "kv/lease/revoke"], .v3KeysAsUser, Etcdserverpb_LeaseRevokeResponse.self,
             lease.revoke)
@@ -177,38 +178,34 @@ package final class V3Services {
 
     private func addConcurrency() {
         let (context, lock, election) = (context, LockService(context), ElectionService(context))
-        add("Lock/Lock", ["lock/lock"], .v3KeysAsUser, V3lockpb_LockResponse.self, of: "v3lockpb", lock.lock)
-        add("Lock/Unlock", ["lock/unlock"], .v3KeysAsUser, V3lockpb_UnlockResponse.self, of: "v3lockpb", lock.unlock)
-        add(
-            "Election/Campaign", ["election/campaign"], .v3KeysAsUser, V3electionpb_CampaignResponse.self, of: "v3electionpb",
-            election.campaign)
-        add(
-            "Election/Proclaim", ["election/proclaim"], .v3KeysAsUser, V3electionpb_ProclaimResponse.self, of: "v3electionpb",
-            election.proclaim)
-        add(
-            "Election/Leader", ["election/leader"], .v3KeysAsUser, V3electionpb_LeaderResponse.self, of: "v3electionpb",
-            election.leader)
-        add(
-            "Election/Resign", ["election/resign"], .v3KeysAsUser, V3electionpb_ResignResponse.self, of: "v3electionpb",
-            election.resign)
+        add("Lock/Lock", ["lock/lock"], .v3KeysAsUser, V3lockpb_LockResponse.self, lock.lock)
+        add("Lock/Unlock", ["lock/unlock"], .v3KeysAsUser, V3lockpb_UnlockResponse.self, lock.unlock)
+        add("Election/Campaign", ["election/campaign"], .v3KeysAsUser, V3electionpb_CampaignResponse.self, election.campaign)
+        add("Election/Proclaim", ["election/proclaim"], .v3KeysAsUser, V3electionpb_ProclaimResponse.self, election.proclaim)
+        add("Election/Leader", ["election/leader"], .v3KeysAsUser, V3electionpb_LeaderResponse.self, election.leader)
+        add("Election/Resign", ["election/resign"], .v3KeysAsUser, V3electionpb_ResignResponse.self, election.resign)
         add(
             "Election/Observe", ["election/observe"], .v3KeysAsUser,
-            .of(V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self), .stream { ObserveCall(context, $0, $1) },
-            of: "v3electionpb")
-        add("Health/Check", [], .anyone, Grpc_Health_V1_HealthCheckResponse.self, of: "grpc.health.v1", HealthService.check)
+            .of(V3electionpb_LeaderRequest.self, V3electionpb_LeaderResponse.self), .stream { ObserveCall(context, $0, $1) })
+        add("Health/Check", [], .anyone, Grpc_Health_V1_HealthCheckResponse.self, HealthService.check)
         add(
             "Health/Watch", [], .anyone, .of(Grpc_Health_V1_HealthCheckRequest.self, Grpc_Health_V1_HealthCheckResponse.self),
-            .stream { HealthWatchCall($1) }, of: "grpc.health.v1")
+            .stream { HealthWatchCall($1) })
     }
+
+    /// The protobuf package of each service that is not in `etcdserverpb`.
+    private static let packages: [Substring: String] = [
+        "Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1",
+    ]
 
     /// The maintenance methods whose authorization errors etcd 3.5 does not translate.
     private static let untranslated = Set(["Defragment", "Hash", "HashKV", "Snapshot"].map { "Maintenance/" + $0 })
 
     /// Registers a method. Its handler runs only for callers that pass `rule`.
     private func add(
-        _ name: String, _ paths: [String], _ rule: AccessRule, _ json: JSONTranscoder, _ handler: V3Method.Handler,
-        of package: String = "etcdserverpb"
+        _ name: String, _ paths: [String], _ rule: AccessRule, _ json: JSONTranscoder, _ handler: V3Method.Handler
     ) {
+        let package = Self.packages[name.prefix { $0 != "/" }] ?? "etcdserverpb"
         let path = "/\(package).\(name)"
         let metrics: CallMetrics
         let recordsLatency = context.settings.recordsLatency
@@ -239,19 +236,11 @@ package final class V3Services {
             metrics = CallMetrics(method: path, isStream: true, recordsLatency: recordsLatency, shared: context.metrics)
             handler = .stream { [context] caller, responseStream in
                 caller.recordStart(metrics)
-                if context.replica.isQuarantined {
-                    let boundStream = NIOLoopBound(responseStream, eventLoop: context.loop)
-                    context.loop.execute { boundStream.value.finish(.corrupt) }
-                    return DiscardingStream()
-                }
+                if context.replica.isQuarantined { return RejectedStream(responseStream, .corrupt, on: context.loop) }
                 // A learner may serve a snapshot, since a backup there does not load the voters.
                 guard context.cluster.isLearner, path != "/etcdserverpb.Maintenance/Snapshot", !path.hasPrefix("/grpc.health")
                 else { return CountingStream(open(caller, responseStream), caller) }
-                // Finish in a later tick: the transport cannot end a call while opening it.
-                let boundStream = NIOLoopBound(responseStream, eventLoop: context.loop)
-                let error = V3Error.notForLearners(caller)
-                context.loop.execute { boundStream.value.finish(error) }
-                return DiscardingStream()
+                return RejectedStream(responseStream, .notForLearners(caller), on: context.loop)
             }
         }
         self.metrics.append(metrics)
@@ -272,8 +261,7 @@ package final class V3Services {
 
     /// Serves a unary call, after catching up if its token is newer than this member's state.
     private static func serveWhenCurrent(
-        _ message: ByteBuffer, _ caller: V3Caller, _ context: ServiceContext,
-        _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void,
+        _ message: ByteBuffer, _ caller: V3Caller, _ context: ServiceContext, _ serve: @escaping V3Method.Serve,
         _ completion: @escaping UnaryCompletion
     ) {
         if context.authorizer.needsCatchUp(for: caller) {
@@ -289,8 +277,7 @@ package final class V3Services {
     /// Serves a unary call, and retries it once after catching up if it is rejected immediately. Another member may have
     /// acknowledged a new permission or a cleared alarm that this member has not applied yet.
     private static func serveWithRetry(
-        _ message: ByteBuffer, _ caller: V3Caller, _ authorizer: V3Authorizer,
-        _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void,
+        _ message: ByteBuffer, _ caller: V3Caller, _ authorizer: V3Authorizer, _ serve: @escaping V3Method.Serve,
         _ completion: @escaping UnaryCompletion
     ) {
         var (isImmediate, isRejected) = (true, false)
@@ -305,17 +292,12 @@ package final class V3Services {
 
     /// Registers a unary method whose request is a SwiftProtobuf message. `serve` either throws or calls its completion.
     func add<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
-        _ name: String, _ paths: [String], _ rule: AccessRule, _ responseType: Response.Type, of package: String = "etcdserverpb",
+        _ name: String, _ paths: [String], _ rule: AccessRule, _ responseType: Response.Type,
         _ serve: @escaping (Request, V3Caller, @escaping UnaryCompletion) throws(V3Error) -> Void
     ) {
-        add(
-            name, paths, rule, .of(Request.self, responseType),
-            .unary { message, caller, completion in
-                do throws(V3Error) {
-                    try serve(Request(decoding: message), caller, completion)
-                } catch {
-                    completion(.failure(error))
-                }
-            }, of: package)
+        let handler = V3Method.Handler.throwing { (message, caller, completion) throws(V3Error) in
+            try serve(Request(decoding: message), caller, completion)
+        }
+        add(name, paths, rule, .of(Request.self, responseType), handler)
     }
 }

@@ -13,12 +13,12 @@ struct EtcdSnapshotFormat: SnapshotFormat {
     let directory: String
     private let logger = Logger(label: "etcdserver")
 
-    func convert(_ backup: CopySource, isCancelled: @Sendable () -> Bool) -> Result<CopySource, SnapshotConversionError> {
+    func convert(_ backup: CopySource, isCancelled: @Sendable () -> Bool) throws -> CopySource {
         do throws(StorageError) {
-            return .success(try WritePacer.run { () throws(StorageError) in try write(backup, isCancelled: isCancelled) })
+            return try WritePacer.run { () throws(StorageError) in try write(backup, isCancelled: isCancelled) }
         } catch {
             if !isCancelled() { logger.warning("snapshot failed: \(error)") }
-            return .failure(SnapshotConversionError("snapshot failed: \(error)"))
+            throw error
         }
     }
 

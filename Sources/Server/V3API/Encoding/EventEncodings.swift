@@ -62,20 +62,11 @@ extension ArraySlice<SharedMVCCEvent> {
 
 /// An event encoded as field 11 of `WatchResponse`. The first watch that needs it encodes and caches it.
 extension SharedMVCCEvent {
-    func field(for watch: MVCCWatch) -> ByteBuffer { watch.wantsPrevious ? withPrevious : plain }
-
-    private var plain: ByteBuffer {
-        if let cached = encoded.plain { return cached.buffer }
-        let buffer = encode(withPrevious: false)
-        encoded.plain = buffer
-        return buffer
-    }
-
-    private var withPrevious: ByteBuffer {
-        guard event.previous != nil else { return plain }
-        if let cached = encoded.withPrevious { return cached.buffer }
-        let buffer = encode(withPrevious: true)
-        encoded.withPrevious = buffer
+    func field(for watch: MVCCWatch) -> ByteBuffer {
+        let withPrevious = watch.wantsPrevious && event.previous != nil
+        if let cached = withPrevious ? encoded.withPrevious : encoded.plain { return cached.buffer }
+        let buffer = encode(withPrevious: withPrevious)
+        if withPrevious { encoded.withPrevious = buffer } else { encoded.plain = buffer }
         return buffer
     }
 

@@ -120,6 +120,12 @@ extension OperationResult {
 }
 
 extension ByteBuffer {
+    /// Creates a response that contains only the header.
+    init(header: V3Header) {
+        self = ByteBufferAllocator().buffer(capacity: header.fieldBytes)
+        writeHeader(header)
+    }
+
     /// Writes the header as field 1 of a response.
     mutating func writeHeader(_ header: V3Header) {
         writeWithOutputRawSpan(minimumWritableBytes: header.fieldBytes) { out in

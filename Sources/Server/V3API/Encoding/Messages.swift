@@ -23,3 +23,13 @@ extension SwiftProtobuf.Message {
         return buffer
     }
 }
+
+extension ByteBuffer {
+    /// The last value of an integer field of this protobuf message; 0 if it has none.
+    func integerField(_ number: UInt64) throws(V3Error) -> Int64 {
+        var last: Int64 = 0
+        var reader = ProtobufReader(self)
+        while let (field, value) = try reader.next() { if field == number { last = value.signed } }
+        return last
+    }
+}

@@ -75,8 +75,7 @@ package final class JSONGateway {
     private static let waitingMethods: Set<String> = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
 
     private func call(
-        _ method: V3Method, _ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void, _ body: ByteBuffer,
-        _ caller: V3Caller, on exchange: HTTPExchange
+        _ method: V3Method, _ serve: @escaping V3Method.Serve, _ body: ByteBuffer, _ caller: V3Caller, on exchange: HTTPExchange
     ) {
         // A client that has disconnected looks like one that has only half-closed. The latter gets its response if that takes
         // bounded time. Otherwise the call is cancelled, so that a disconnected client cannot acquire a lock later.
@@ -108,9 +107,7 @@ package final class JSONGateway {
     }
 
     private func stream(
-        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ body: ByteBuffer,
-        _ caller: V3Caller,
-        on exchange: HTTPExchange
+        _ method: V3Method, _ open: @escaping V3Method.Open, _ body: ByteBuffer, _ caller: V3Caller, on exchange: HTTPExchange
     ) {
         // The connection does this itself once the response has started, but an election may never have anything to report.
         exchange.onInputClosed { exchange.abort() }
@@ -129,9 +126,7 @@ package final class JSONGateway {
         }
     }
 
-    private func begin(
-        _ stream: JSONStream, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ decoder: JSONRequestDecoder
-    ) -> JSONStreamInput {
+    private func begin(_ stream: JSONStream, _ open: @escaping V3Method.Open, _ decoder: JSONRequestDecoder) -> JSONStreamInput {
         // A stream may never end. Its input charges what it keeps.
         decoder.caller.account?.release(.request)
         let input = JSONStreamInput(decoder, stream)
@@ -192,8 +187,8 @@ package final class JSONGateway {
     }
 
     private func upgradeToWebSocket(
-        _ method: V3Method, _ open: @escaping (V3Caller, any ResponseStream) -> any RequestStream, _ socket: WebSocketUpgrade,
-        _ caller: V3Caller, on exchange: HTTPExchange
+        _ method: V3Method, _ open: @escaping V3Method.Open, _ socket: WebSocketUpgrade, _ caller: V3Caller,
+        on exchange: HTTPExchange
     ) {
         let context = services.context
         if context.authorizer.needsVerification(caller) {

@@ -50,8 +50,7 @@ final class JSONStream: ResponseStream {
 
     func resumeRequests() {
         pauses -= 1
-        let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        exchange.eventLoop.execute { stream.value.input?.feed() }
+        exchange.eventLoop.assumeIsolated().execute { [self] in input?.feed() }
     }
 
     var eventFormat: JSONTranscoder? { json }
@@ -126,12 +125,9 @@ final class JSONStream: ResponseStream {
         guard wasFull, unsentBytes < Self.highWatermark / 2 else { return }
         wasFull = false
         // Defer to a later event-loop tick: this may run inside `send`, whose caller is in the middle of a response.
-        let stream = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        exchange.eventLoop.execute { stream.value.resume() }
-    }
-
-    private func resume() {
-        input?.feed()
-        requestStream?.responsesBecameWritable()
+        exchange.eventLoop.assumeIsolated().execute { [self] in
+            input?.feed()
+            requestStream?.responsesBecameWritable()
+        }
     }
 }

@@ -108,10 +108,9 @@ final class JSONStreamInput {
     /// Uses a delay, because the event loop runs all immediate tasks before it polls its sockets.
     private func scheduleFeed() {
         isFeedScheduled = true
-        let input = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        exchange.eventLoop.scheduleTask(in: .milliseconds(1)) {
-            input.value.isFeedScheduled = false
-            input.value.feed()
+        exchange.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
+            isFeedScheduled = false
+            feed()
         }
     }
 }

@@ -99,7 +99,7 @@ package enum JSONObjects {
         var objects: [Range<Int>] = []
         let text = body.readableBytesUInt8Span
         var (start, depth, index) = (-1, 0, 0)
-        var (isInString, isEscaped) = (false, false)
+        var isInString = false
         while index < text.count {
             let byte = text[index]
             index += 1
@@ -107,18 +107,10 @@ package enum JSONObjects {
                 if isWhitespace(byte) { continue }
                 start = index - 1
             }
-            if isInString {
-                if isEscaped {
-                    isEscaped = false
-                } else if byte == UInt8(ascii: "\\") {
-                    isEscaped = true
-                } else if byte == UInt8(ascii: "\"") {
-                    isInString = false
-                }
-                continue
-            }
             switch byte {
-            case UInt8(ascii: "\""): isInString = true
+            case UInt8(ascii: "\""): isInString.toggle()
+            case UInt8(ascii: "\\") where isInString: index += 1
+            case _ where isInString: break
             case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
             case UInt8(ascii: "}"), UInt8(ascii: "]"):
                 depth -= 1
@@ -211,11 +203,7 @@ extension V3Error {
 
     /// The error as the last line of a stream.
     package var line: ByteBuffer {
-        var line = ByteBuffer(string: "{\"error\":{\"grpc_code\":")
-        line.writeDecimal(UInt64(code.rawValue))
-        line.writeStaticString(",\"http_code\":")
-        line.writeDecimal(UInt64(code.status.code))
-        line.writeStaticString(",\"message\":")
+        var line = ByteBuffer(string: #"{"error":{"grpc_code":\#(code.rawValue),"http_code":\#(code.status.code),"message":"#)
         line.writeJSONString(message)
         line.writeStaticString(",\"http_status\":")
         line.writeJSONString(code.status.name)

@@ -34,7 +34,7 @@ final class ClusterService {
     }
 
     func remove(_ request: Etcdserverpb_MemberRemoveRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        change(.remove(request.id), request.id, caller, completion)
+        change(.remove(request.id), request.id, completion)
     }
 
     func update(_ request: Etcdserverpb_MemberUpdateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
@@ -44,7 +44,7 @@ final class ClusterService {
         do throws(V3Error) { urls = try Self.validatePeerURLs(request.peerUrls) } catch {
             throw context.replica.members.contains { $0.id == request.id } ? error : .memberNotFound
         }
-        change(.update(request.id, peerURLs: urls), request.id, caller, completion)
+        change(.update(request.id, peerURLs: urls), request.id, completion)
     }
 
     func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
@@ -70,7 +70,7 @@ final class ClusterService {
         }
     }
 
-    private func change(_ change: MemberChange, _ id: UInt64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func change(_ change: MemberChange, _ id: UInt64, _ completion: @escaping UnaryCompletion) {
         // 0 is never a member ID.
         if id == 0 { return completion(.failure(.memberNotFound)) }
         context.replica.change(change) { [self] in completion(makeResponse($0)) }

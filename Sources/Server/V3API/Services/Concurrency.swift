@@ -5,7 +5,13 @@ import ReplicaCore
 /// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so other
 /// clients see the same keys. Confined to the event loop.
 final class Concurrency {
-    let context: ServiceContext
+    typealias Completion<Value> = (Result<Value, V3Error>) -> Void
+    typealias TxnOutcome = (succeeded: Bool, [OperationResult], revision: Int64)
+
+    private let context: ServiceContext
+
+    /// The TTL of the lease that the server grants when a request names none. Nothing keeps it alive.
+    private static let leaseSeconds: Int64 = 60
 
     init(_ context: ServiceContext) { self.context = context }
 
@@ -19,18 +25,14 @@ final class Concurrency {
         return request
     }
 
-    func read(
-        _ request: RangeRequest, _ caller: V3Caller, _ body: @escaping (Result<(KeyValue?, revision: Int64), V3Error>) -> Void
-    ) {
+    func read(_ request: RangeRequest, _ caller: V3Caller, _ body: @escaping Completion<(KeyValue?, revision: Int64)>) {
         whenAllowed(.range(request), caller, else: body) { [context] in
             context.traffic.count(.range(request), by: caller)
             context.read(.range(request), isSerializable: false, caller) { result in
-                switch result {
-                case .done(.range(let found), let revision): body(.success((found.keyValues.first, revision)))
-                case .done: body(.failure(.malformed))
-                case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
-                case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
-                case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+                switch result.withoutCode {
+                case .success((.range(let found), let revision)): body(.success((found.keyValues.first, revision)))
+                case .success: body(.failure(.malformed))
+                case .failure(let error): body(.failure(error))
                 }
             }
         }
@@ -38,8 +40,7 @@ final class Concurrency {
 
     /// Runs `proceed` if the caller has the permissions, now or once this member has caught up.
     private func whenAllowed<Value>(
-        _ operation: Operation, _ caller: V3Caller, else reject: @escaping (Result<Value, V3Error>) -> Void,
-        _ proceed: @escaping () -> Void
+        _ operation: Operation, _ caller: V3Caller, else reject: @escaping Completion<Value>, _ proceed: @escaping () -> Void
     ) {
         let isAllowed = { [context] in context.authorizer.mayStillRead(caller, operation) }
         if isAllowed() { return proceed() }
@@ -51,10 +52,7 @@ final class Concurrency {
     }
 
     /// - Parameter isCleanup: Whether the transaction undoes one of the same call, which may have been cancelled.
-    func change(
-        _ txn: Txn, _ caller: V3Caller, isCleanup: Bool = false,
-        _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
-    ) {
+    func change(_ txn: Txn, _ caller: V3Caller, isCleanup: Bool = false, _ body: @escaping Completion<TxnOutcome>) {
         if isCleanup { return propose(txn, caller, holding: nil, body) }
         // The transaction repeats the key and the value.
         context.lockWrites.enter(caller, on: context.loop, bytes: 1024 + 4 * caller.trace.requestBytes) { [self] place in
@@ -63,10 +61,7 @@ final class Concurrency {
         }
     }
 
-    private func propose(
-        _ txn: Txn, _ caller: V3Caller, holding place: AnyObject?,
-        _ body: @escaping (Result<(succeeded: Bool, [OperationResult], revision: Int64), V3Error>) -> Void
-    ) {
+    private func propose(_ txn: Txn, _ caller: V3Caller, holding place: AnyObject?, _ body: @escaping Completion<TxnOutcome>) {
         var bytes: Int?
         for case .put(let put) in txn.success + txn.failure { bytes = (bytes ?? 0) + put.key.count + put.value.count }
         do throws(V3Error) {
@@ -80,12 +75,49 @@ final class Concurrency {
         // Never withdrawn: if the caller cancels, its cleanup undoes the transaction's effect.
         context.kv.propose(.operation(.txn(txn)), client: caller.client) { result in
             extendLifetime(place)
-            switch result {
-            case .done(.operation(.txn(let succeeded, let results)), let revision): body(.success((succeeded, results, revision)))
-            case .done: body(.failure(.malformed))
-            case .rejected(let error, _): body(.failure(V3Error(error).withoutCode))
-            case .denied: body(.failure(V3Error.permissionDenied.withoutCode))
-            case .unavailable(let reason): body(.failure(V3Error(reason).withoutCode))
+            switch result.withoutCode {
+            case .success((.operation(.txn(let succeeded, let results)), let revision)):
+                body(.success((succeeded, results, revision)))
+            case .success: body(.failure(.malformed))
+            case .failure(let error): body(.failure(error))
+            }
+        }
+    }
+
+    /// Passes the given lease to `body`, or grants a new one if `id` is 0.
+    func resolveLease<Value>(
+        _ id: Int64, _ caller: V3Caller, else reject: @escaping Completion<Value>, _ body: @escaping (Int64) -> Void
+    ) {
+        if id != 0 { return body(id) }
+        context.grant(0, seconds: Self.leaseSeconds, caller) { result in
+            switch result.withoutCode {
+            case .success((let lease, _)): body(lease)
+            case .failure(let error): reject(.failure(error))
+            }
+        }
+    }
+
+    /// Completes with the caller's claim and the current revision, once that claim is the oldest under `name`.
+    ///
+    /// - Parameters:
+    ///   - lost: The error if the key is gone when its turn comes.
+    ///   - withdrawsAfterError: Whether the key is deleted if the wait for its turn fails.
+    func acquire(
+        _ name: [UInt8], value: [UInt8] = [], lease: Int64, otherwise lost: V3Error, withdrawsAfterError: Bool = false,
+        _ caller: V3Caller, _ body: @escaping Completion<(Claim, Int64)>
+    ) {
+        guard caller.keepRequest() else { return body(.failure(.tooManyRequests)) }
+        resolveLease(lease, caller, else: body) { [self] lease in
+            claim(name, value: value, lease: lease, caller) { [self] result in
+                switch result {
+                case .failure(let error): body(.failure(error))
+                case .success(let claim):
+                    waitForEarlier(below: claim.prefix, createdUpTo: claim.created - 1, caller) { [self] error in
+                        guard let error else { return confirmOwnership(of: claim, otherwise: lost, caller, body) }
+                        if withdrawsAfterError { withdraw(claim, caller) }
+                        body(.failure(error))
+                    }
+                }
             }
         }
     }
@@ -94,6 +126,7 @@ final class Concurrency {
     struct Claim {
         let key: [UInt8]
         let prefix: [UInt8]
+        let lease: Int64
         /// The key's create revision, which is its position in the queue.
         let created: Int64
         /// The revision of this call's transaction, and whether that wrote the key.
@@ -105,9 +138,7 @@ final class Concurrency {
     ///
     /// Unlike in etcd, a repeated call writes the key again. It keeps its position, and the earlier call can no longer withdraw it.
     /// That is unnecessary if this member has granted the earlier call.
-    func claim(
-        _ name: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller, _ body: @escaping (Result<Claim, V3Error>) -> Void
-    ) {
+    func claim(_ name: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller, _ body: @escaping Completion<Claim>) {
         let key = Self.key(name, lease: lease)
         var put = PutRequest(key: key, value: value)
         put.lease = lease
@@ -124,7 +155,8 @@ final class Concurrency {
                 guard case .range(let found)? = results.first else { return body(.failure(.malformed)) }
                 let created = found.keyValues.first?.created ?? revision
                 let claim = Claim(
-                    key: key, prefix: Self.prefix(name), created: created, revision: revision, isWritten: results.count > 1)
+                    key: key, prefix: Self.prefix(name), lease: lease, created: created, revision: revision,
+                    isWritten: results.count > 1)
                 // The caller may have cancelled while its key was being committed.
                 if caller.isCancelled { return withdraw(claim, caller) }
                 caller.undoOnCancel = { [self] in withdraw(claim, caller) }
@@ -158,21 +190,20 @@ final class Concurrency {
     /// Reports the current revision if the key still exists as it was created. While a call waits, its lease may
     /// expire, and another call may create the key again at the end of the queue.
     func confirmOwnership(
-        of claim: Claim, otherwise lost: V3Error, _ caller: V3Caller,
-        _ body: @escaping (Result<Int64, V3Error>) -> Void
+        of claim: Claim, otherwise lost: V3Error, _ caller: V3Caller, _ body: @escaping Completion<(Claim, Int64)>
     ) {
         read(RangeRequest(KeyRange(claim.key)), caller) { [context] result in
             if case .success((let found?, _)) = result, found.created == claim.created, claim.isWritten, !caller.isCancelled {
                 caller.undoOnCancel = nil
                 context.shared.grantedClaims.add(claim.key, writtenAt: claim.revision)
             }
-            body(result.flatMap { found, current in found?.created == claim.created ? .success(current) : .failure(lost) })
+            body(
+                result.flatMap { found, current in found?.created == claim.created ? .success((claim, current)) : .failure(lost) }
+            )
         }
     }
 
-    func delete(
-        _ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping (Result<Int64, V3Error>) -> Void
-    ) {
+    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping Completion<Int64>) {
         let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
         change(Self.deletion(key, if: compares), caller) { result in
             body(result.map { $0.revision })
@@ -207,6 +238,11 @@ final class Concurrency {
     }
 
     static func prefix(_ name: [UInt8]) -> [UInt8] { name + [UInt8(ascii: "/")] }
+}
+
+extension MVCCResult {
+    /// etcd's locks and elections return the errors of the store without their codes.
+    fileprivate var withoutCode: Result<(Value, revision: Int64), V3Error> { Result(catching: get).mapError(\.withoutCode) }
 }
 
 extension KeyRange {
@@ -267,8 +303,7 @@ final class KeyWatch: MVCCWatchSink {
 
     private func stop() {
         if handler.take() != nil { caller.drop(range.excessBytes) }
-        if let stream { context.kv.close(stream) }
-        stream = nil
+        if let stream = stream.take() { context.kv.close(stream) }
     }
 
     private func deliver(_ update: Update) {

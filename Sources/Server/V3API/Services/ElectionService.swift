@@ -21,37 +21,19 @@ final class ElectionService {
     }
 
     func campaign(_ request: V3electionpb_CampaignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
-        let (name, value) = (Array(request.name), Array(request.value))
-        context.resolveLease(request.lease, caller) { [self] result in
-            switch result {
-            case .failure(let error): completion(.failure(error))
-            case .success(let lease): runCampaign(name, value, lease, caller, completion)
-            }
-        }
-    }
-
-    private func runCampaign(
-        _ name: [UInt8], _ value: [UInt8], _ lease: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
-    ) {
-        concurrency.claim(name, value: value, lease: lease, caller) { [self] result in
-            switch result {
-            case .failure(let error): completion(.failure(error))
-            case .success(let claim):
-                concurrency.waitForEarlier(below: claim.prefix, createdUpTo: claim.created - 1, caller) { [self] error in
-                    if let error { return completion(.failure(error)) }
-                    concurrency.confirmOwnership(of: claim, otherwise: Self.notLeader, caller) {
-                        [context] result in
-                        var response = V3electionpb_CampaignResponse()
-                        response.leader.name = Data(name)
-                        response.leader.key = Data(claim.key)
-                        response.leader.rev = claim.created
-                        response.leader.lease = lease
-                        // As in etcd, the header has the revision at which the campaign started.
-                        completion(result.map { _ in response.encoded(context.header(claim.revision)) })
-                    }
-                }
-            }
+        let name = Array(request.name)
+        concurrency.acquire(name, value: Array(request.value), lease: request.lease, otherwise: Self.notLeader, caller) {
+            [context] result in
+            completion(
+                result.map { claim, _ in
+                    var response = V3electionpb_CampaignResponse()
+                    response.leader.name = Data(name)
+                    response.leader.key = Data(claim.key)
+                    response.leader.rev = claim.created
+                    response.leader.lease = claim.lease
+                    // As in etcd, the header has the revision at which the campaign started.
+                    return response.encoded(context.header(claim.revision))
+                })
         }
     }
 
@@ -60,26 +42,14 @@ final class ElectionService {
         let leader = request.leader
         if leader.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
         // Without a lease, the key would never expire.
-        context.resolveLease(leader.lease, caller) { [self] result in
-            switch result {
-            case .failure(let error): completion(.failure(error))
-            case .success(let lease):
-                proclaim(Array(leader.key), Array(request.value), created: leader.rev, lease: lease, caller) { [context] result in
-                    completion(result.map { ByteBuffer(header: context.header($0)) })
-                }
+        concurrency.resolveLease(leader.lease, caller, else: completion) { [concurrency, context] lease in
+            var put = PutRequest(key: Array(leader.key), value: Array(request.value))
+            put.lease = lease
+            let txn = Txn(compares: [Compare(KeyRange(put.key), .equal, .created(leader.rev))], success: [.put(put)])
+            concurrency.change(txn, caller) { result in
+                let revision = result.flatMap { $0.succeeded ? .success($0.revision) : .failure(Self.notLeader) }
+                completion(revision.map { ByteBuffer(header: context.header($0)) })
             }
-        }
-    }
-
-    private func proclaim(
-        _ key: [UInt8], _ value: [UInt8], created: Int64, lease: Int64, _ caller: V3Caller,
-        _ body: @escaping (Result<Int64, V3Error>) -> Void
-    ) {
-        var put = PutRequest(key: key, value: value)
-        put.lease = lease
-        concurrency.change(Txn(compares: [Compare(KeyRange(key), .equal, .created(created))], success: [.put(put)]), caller) {
-            result in
-            body(result.flatMap { $0.succeeded ? .success($0.revision) : .failure(Self.notLeader) })
         }
     }
 
@@ -148,36 +118,24 @@ final class ObserveCall: RequestStream {
         admission.release()
         KeyWatch.start(context, KeyRange(prefix, .end(ofPrefix: prefix)), since: since, caller) { [self] update in
             switch update {
-            case .ended(let error):
-                responseStream.finish(error.withoutCode)
-                return false
-            case .missed:
-                readLeader()
-                return false
+            case .ended(let error): responseStream.finish(error.withoutCode)
+            case .missed: readLeader()
             case .event(let event, _):
                 if event.isDeletion { return true }
                 if send(event.state, event.state.modified) { watchLeader(event.state.key, since: event.state.modified + 1) }
-                return false
             }
+            return false
         }
     }
 
     private func watchLeader(_ key: [UInt8], since: Int64) {
         KeyWatch.start(context, KeyRange(key), since: since, caller) { [self] update in
             switch update {
-            case .ended(let error):
-                responseStream.finish(error.withoutCode)
-                return false
-            case .missed:
-                readLeader()
-                return false
-            case .event(let event, let revision):
-                if event.isDeletion {
-                    readLeader()
-                    return false
-                }
-                return send(event.state, revision)
+            case .ended(let error): responseStream.finish(error.withoutCode)
+            case .event(let event, let revision) where !event.isDeletion: return send(event.state, revision)
+            case .event, .missed: readLeader()
             }
+            return false
         }
     }
 

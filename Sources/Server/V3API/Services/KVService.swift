@@ -11,47 +11,35 @@ final class KVService {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    func range(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            let (request, isSerializable) = try KVRequests.range(message)
-            let operation = Operation.range(request)
-            try context.authorizer.checkPermissions(of: caller, to: operation)
-            context.noteRequest(operation, isReadOnly: true, by: caller)
-            read(operation, isSerializable: isSerializable, caller, completion)
-        } catch {
-            completion(.failure(error))
-        }
+    func range(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+        let (request, isSerializable) = try KVRequests.range(message)
+        let operation = Operation.range(request)
+        try context.authorizer.checkPermissions(of: caller, to: operation)
+        context.noteRequest(operation, isReadOnly: true, by: caller)
+        read(operation, isSerializable: isSerializable, caller, completion)
     }
 
-    func put(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            let request = try KVRequests.put(message)
-            try context.authorizer.checkPermissions(of: caller, to: .put(request))
-            try checkSize(message)
-            try context.checkAlarms(adds: message.readableBytes)
-            change(.put(request), caller, completion)
-        } catch {
-            completion(.failure(error))
-        }
+    func put(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+        let request = try KVRequests.put(message)
+        try context.authorizer.checkPermissions(of: caller, to: .put(request))
+        try checkSize(message)
+        try context.checkAlarms(adds: message.readableBytes)
+        change(.put(request), caller, completion)
     }
 
-    func deleteRange(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            let request = try KVRequests.delete(message)
-            try context.authorizer.checkPermissions(of: caller, to: .delete(request))
-            try checkSize(message)
-            try context.checkAlarms(adds: nil)
-            if request.range.end == .single { return change(.delete(request), caller, completion) }
-            countKeys(in: request.range, caller) { [self] count in
-                do throws(V3Error) {
-                    try context.authorizer.checkPermissions(of: caller, to: .delete(request))
-                    try context.checkAlarms(adds: nil)
-                    if let count { try checkSpace(toDelete: count) }
-                    change(.delete(request), caller, completion)
-                } catch { completion(.failure(error)) }
-            }
-        } catch {
-            completion(.failure(error))
+    func deleteRange(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+        let request = try KVRequests.delete(message)
+        try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+        try checkSize(message)
+        try context.checkAlarms(adds: nil)
+        if request.range.end == .single { return change(.delete(request), caller, completion) }
+        countKeys(in: request.range, caller) { [self] count in
+            do throws(V3Error) {
+                try context.authorizer.checkPermissions(of: caller, to: .delete(request))
+                try context.checkAlarms(adds: nil)
+                if let count { try checkSpace(toDelete: count) }
+                change(.delete(request), caller, completion)
+            } catch { completion(.failure(error)) }
         }
     }
 
@@ -124,27 +112,18 @@ final class KVService {
         }
     }
 
-    func compact(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            var revision: Int64 = 0
-            var isPhysical = false
-            var reader = ProtobufReader(message)
-            while let (field, value) = try reader.next() {
-                if field == 1 { revision = value.signed }
-                if field == 2 { isPhysical = value.isTrue }
-            }
-            // A revision below 1 is reported as compacted.
-            if revision <= 0 { throw .compacted }
-            try context.checkAlarms(adds: nil)
-            let token = context.kv.propose(.compact(revision: revision), client: caller.client) { [context] result in
-                let response = context.makeResponse(result) { _, header in ByteBuffer(header: header) }
-                guard isPhysical, case .success = response else { return completion(response) }
-                context.cluster.reclaimSpace(awaitsCompaction: true) { _ in completion(response) }
-            }
-            context.withdraw(token, onCancelOf: caller)
-        } catch {
-            completion(.failure(error))
+    func compact(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+        let revision = try message.integerField(1)
+        let isPhysical = try message.integerField(2) != 0
+        // A revision below 1 is reported as compacted.
+        if revision <= 0 { throw .compacted }
+        try context.checkAlarms(adds: nil)
+        let token = context.kv.propose(.compact(revision: revision), client: caller.client) { [context] result in
+            let response = context.makeResponse(result) { _, header in ByteBuffer(header: header) }
+            guard isPhysical, case .success = response else { return completion(response) }
+            context.cluster.reclaimSpace(awaitsCompaction: true) { _ in completion(response) }
         }
+        context.withdraw(token, onCancelOf: caller)
     }
 
     private func checkSize(_ message: ByteBuffer) throws(V3Error) {
@@ -203,13 +182,5 @@ extension MVCCResult {
         case .denied: throw .permissionDenied
         case .unavailable(let reason): throw V3Error(reason)
         }
-    }
-}
-
-extension ByteBuffer {
-    /// Creates a response that contains only the header.
-    init(header: V3Header) {
-        self = ByteBufferAllocator().buffer(capacity: header.fieldBytes)
-        writeHeader(header)
     }
 }

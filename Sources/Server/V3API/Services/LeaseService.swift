@@ -21,41 +21,28 @@ final class LeaseService {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    func grant(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            var (seconds, id): (Int64, Int64) = (0, 0)
-            var reader = ProtobufReader(message)
-            while let (field, value) = try reader.next() {
-                if field == 1 { seconds = value.signed }
-                if field == 2 { id = value.signed }
-            }
-            try context.checkAlarms(adds: 0)
-            if seconds > Self.maxTTL { throw .leaseTooLong }
-            grant(id, seconds: max(seconds, context.minLeaseTTL), caller, completion)
-        } catch {
-            completion(.failure(error))
-        }
-    }
-
-    private func grant(_ id: Int64, seconds: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        context.grant(id, seconds: seconds, caller) { [context] result in
+    func grant(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+        let seconds = try message.integerField(1)
+        let id = try message.integerField(2)
+        try context.checkAlarms(adds: 0)
+        if seconds > Self.maxTTL { throw .leaseTooLong }
+        let granted = max(seconds, context.minLeaseTTL)
+        context.grant(id, seconds: granted, caller) { [context] result in
             completion(
                 context.makeResponse(result) { id, header in
                     var buffer = ByteBuffer(header: header)
                     buffer.writeField(2, id)
-                    buffer.writeField(3, seconds)
+                    buffer.writeField(3, granted)
                     return buffer
                 })
         }
     }
 
-    func revoke(_ request: Etcdserverpb_LeaseRevokeRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        do throws(V3Error) {
-            if request.id == 0 { throw .leaseNotFound }
-            try context.checkAlarms(adds: nil)
-        } catch {
-            return completion(.failure(error))
-        }
+    func revoke(_ request: Etcdserverpb_LeaseRevokeRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+        throws(V3Error)
+    {
+        if request.id == 0 { throw .leaseNotFound }
+        try context.checkAlarms(adds: nil)
         // Apply checks permissions too, but a revoke in the leader's log already suspends the lease's renewal and expiry.
         context.admitChange(of: request.id, by: caller) { [context] error, _ in
             if let error { return completion(.failure(error)) }
@@ -185,9 +172,7 @@ final class KeepAliveCall: RequestStream {
     func receive(_ message: ByteBuffer) {
         if hasEnded { return }
         do throws(V3Error) {
-            var lease: Int64 = 0
-            var reader = ProtobufReader(message)
-            while let (field, value) = try reader.next() { if field == 1 { lease = value.signed } }
+            let lease = try message.integerField(1)
             // A stream cannot be given a new token, and its leases would expire if it ended with its token.
             let isAuthenticated = try context.authorizer.isStillAuthenticated(caller)
             try context.authorize(caller, isAuthenticated ? .anyone : .authenticatedUser)
@@ -199,7 +184,7 @@ final class KeepAliveCall: RequestStream {
                 isPaused = true
                 responseStream.pauseRequests()
             }
-            context.admitChange(of: lease, by: caller) { [weak self, lease] error, place in
+            context.admitChange(of: lease, by: caller) { [weak self] error, place in
                 guard let self, !hasEnded else { return }
                 if let error { return finish(error) }
                 context.kv.keepAlive(lease: lease) { [weak self] in

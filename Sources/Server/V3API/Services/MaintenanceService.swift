@@ -44,23 +44,18 @@ final class MaintenanceService {
                 case .corrupt: .corrupt
                 case .none, .UNRECOGNIZED: nil
                 }
-            let found = context.cluster.alarms.filter { kind == nil || $0.kind == kind }
-            if request.action == .get {
-                return completion(
-                    .success(Self.alarms(context.reportedAlarms.filter { kind == nil || $0.kind == kind }, context.header)))
-            }
-            guard let kind else { return completion(.success(Self.alarms([], context.header))) }
+            func respond(_ alarms: [MemberAlarm]) { completion(.success(Self.alarms(alarms, context.header))) }
+            if request.action == .get { return respond(context.reportedAlarms.filter { kind == nil || $0.kind == kind }) }
+            guard let kind else { return respond([]) }
             let member = request.memberID
             let alarm = MemberAlarm(member: member, kind: kind)
-            if case .UNRECOGNIZED = request.action { return completion(.success(Self.alarms([], context.header))) }
+            if case .UNRECOGNIZED = request.action { return respond([]) }
             let isRaised = request.action == .activate
             // An alarm that names a member is stored with it, so it must exist.
             if isRaised, member != 0, !context.replica.members.contains(where: { $0.id == member }) {
                 return completion(.failure(.memberNotFound))
             }
-            guard isRaised != found.contains(alarm) else {
-                return completion(.success(Self.alarms(isRaised ? [alarm] : [], context.header)))
-            }
+            guard isRaised != context.cluster.alarms.contains(alarm) else { return respond(isRaised ? [alarm] : []) }
             context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
                 completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
             }

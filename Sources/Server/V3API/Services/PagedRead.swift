@@ -40,7 +40,10 @@ final class PagedRead {
         if caller.isCancelled { return }
         let token = context.kv.read(cursor, isSerializable: isSerializable) { [self] result in
             caller.trace.add(context.replica.takeTiming())
-            func run() { if !caller.isCancelled { attempt { () throws(V3Error) in try handle(result) } } }
+            func run() {
+                if caller.isCancelled { return }
+                do throws(V3Error) { try handle(result) } catch { consumer.fail(error) }
+            }
             // The response to a write must not queue behind the pages of all lists.
             if case .done(let page, _) = result, page.bytes > 64 << 10 { context.replica.scheduleBulkWork(run) } else { run() }
         }
@@ -54,10 +57,6 @@ final class PagedRead {
             return
         }
         start(isSerializable: true)
-    }
-
-    private func attempt(_ body: () throws(V3Error) -> Void) {
-        do { try body() } catch { consumer.fail(error) }
     }
 
     private func handle(_ result: MVCCResult<ReadPage>) throws(V3Error) {

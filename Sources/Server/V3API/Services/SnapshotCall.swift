@@ -76,20 +76,16 @@ final class SnapshotCall: RequestStream {
     /// No other backup starts until this one is done, so there is at most one conversion.
     private func convert(_ backup: CopySource, to format: any SnapshotFormat) {
         isReading = true
-        let (call, loop, cancellation) = (NIOLoopBound(self, eventLoop: context.loop), context.loop, cancellation)
-        BackgroundPool.copies.submit {
-            let result = format.convert(backup) { cancellation.isCancelled.load(ordering: .relaxed) }
-            loop.execute { call.value.handleConversion(result) }
-        }
-    }
-
-    private func handleConversion(_ result: Result<CopySource, SnapshotConversionError>) {
-        isReading = false
-        if case .success(let converted) = result { source = converted }
-        if caller.isCancelled { return end() }
-        switch result {
-        case .success: startSending()
-        case .failure(let error): fail(error.message)
+        BackgroundPool.copies.run(on: context.loop) { [cancellation] in
+            try format.convert(backup) { cancellation.isCancelled.load(ordering: .relaxed) }
+        } completion: { [self] result in
+            isReading = false
+            if case .success(let converted) = result { source = converted }
+            if caller.isCancelled { return end() }
+            switch result {
+            case .success: startSending()
+            case .failure(let error): fail("snapshot failed: \(error)")
+            }
         }
     }
 
@@ -157,11 +153,14 @@ final class SnapshotCall: RequestStream {
     }
 
     private func end() {
-        task?.cancel()
-        task = nil
-        if let source { BackgroundPool.member.submit(run: source.close) }
-        source = nil
-        copy?.done()
-        copy = nil
+        task.take()?.cancel()
+        if let source = source.take() { BackgroundPool.member.submit(run: source.close) }
+        copy.take()?.done()
     }
+}
+
+/// A format in which the Snapshot call sends a backup, other than etclite's own.
+package protocol SnapshotFormat: Sendable {
+    /// Converts a backup. Blocks, and so runs on a thread of its own. The caller closes the result.
+    func convert(_ backup: CopySource, isCancelled: @Sendable () -> Bool) throws -> CopySource
 }

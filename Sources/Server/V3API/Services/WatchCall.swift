@@ -190,9 +190,7 @@ final class WatchCall: RequestStream, GuardedCall {
     }
 
     private func cancel(_ message: ByteBuffer) throws(V3Error) {
-        var id: Int64 = 0
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() { if field == 1 { id = value.signed } }
+        let id = try message.integerField(1)
         guard let number = numbers.removeValue(forKey: id), let stream else { return }
         context.kv.cancel(watch: number, of: stream)
     }
