@@ -14,15 +14,19 @@ import Testing
 
 @Suite("The flush thread")
 struct FlushWorkerTests {
+    private func makeWorker(_ store: StateWriter, in data: DataDirectory) throws -> FlushWorker {
+        let environment = WorkerEnvironment(
+            path: data.path, maxV2Events: 10, fileLock: StateFileLock(),
+            mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
+            logEvent: { _ in }, fail: { fatalError("\($0)") })
+        return FlushWorker(store: store, environment)
+    }
+
     @Test func vacuumRequestsAreCompletedWhenFlushingStalls() async throws {
         let directory = try TemporaryDirectory()
         let data = DataDirectory(path: directory.file("data"))
         _ = try data.openForServing()
-        let worker = FlushWorker(
-            store: try StateWriter(data.stateDatabase, maxV2Events: 10), directory: data.path, maxV2Events: 10,
-            fileLock: StateFileLock(),
-            mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
-            logEvent: { _ in }, fail: { fatalError("\($0)") })
+        let worker = try makeWorker(StateWriter(data.stateDatabase, maxV2Events: 10), in: data)
         let completed = Shared(0)
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }
         // The thread stalls before it handles the request, as behind a write to a full disk.
@@ -52,10 +56,7 @@ struct FlushWorkerTests {
             _ = try machine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
         }
         try store.write(#require(machine.freeze()))
-        let worker = FlushWorker(
-            store: store, directory: data.path, maxV2Events: 10, fileLock: StateFileLock(),
-            mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
-            logEvent: { _ in }, fail: { fatalError("\($0)") })
+        let worker = try makeWorker(store, in: data)
         worker.revisionPins.hold(2)
         let thread = WorkerThread(name: "flush") { worker.run() }
         let failure = await withCheckedContinuation { continuation in

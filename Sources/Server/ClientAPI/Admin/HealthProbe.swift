@@ -75,7 +75,7 @@ final class HealthProbe {
         }
         let bound = NIOLoopBound(complete, eventLoop: exchange.eventLoop)
         let timer = exchange.eventLoop.scheduleTask(in: Self.timeout) { bound.value("context deadline exceeded") }
-        replica.read(Self.path, recursive: false, quorum: true) { result in
+        replica.read(Self.path, recursive: false, quorum: true, encoder: nil) { result in
             timer.cancel()
             if case .unavailable(let reason) = result.outcome { complete(V3Error(reason).message) } else { complete(nil) }
         }

@@ -15,14 +15,6 @@ package protocol InspectionBackend: AnyObject {
     var archiverStatus: ArchiverStatus { get }
 }
 
-extension ReplicaThreads {
-    func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
-        let job = InspectionWorker.Job(cancellation: CancellationToken(), run: work)
-        inspector.submit(job, through: applyWorker)
-        return { [cancellation = job.cancellation] in cancellation.cancel() }
-    }
-}
-
 /// A member's files, as one query sees them. Confined to the thread of that query.
 package final class Inspection {
     private let worker: InspectionWorker

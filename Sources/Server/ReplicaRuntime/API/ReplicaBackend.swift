@@ -103,11 +103,3 @@ package protocol ReplicaBackend: AnyObject {
     @discardableResult
     func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken
 }
-
-extension ReplicaBackend {
-    @discardableResult
-    package func read(_ path: TreePath, recursive: Bool, quorum: Bool, completion: @escaping (ReadResult) -> Void) -> RequestToken
-    {
-        read(path, recursive: recursive, quorum: quorum, encoder: nil, completion: completion)
-    }
-}

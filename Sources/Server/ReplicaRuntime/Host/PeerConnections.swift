@@ -1,8 +1,11 @@
+import Background
 import Codec
 import NIOCore
 import PeerTransport
 import Raft
 import ReplicaCore
+import StorageFiles
+import Synchronization
 import TLS
 
 /// Connects a replica to `PeerLinks`, in both directions. Confined to the event loop.
@@ -110,5 +113,22 @@ final class PeerConnections: PeerNetwork {
     var appendCounts: (received: UInt64, sent: UInt64) {
         let peers = statistics
         return (peers.reduce(0) { $0 + $1.appendsReceived }, peers.reduce(0) { $0 + $1.appendsSent })
+    }
+}
+
+/// Keeps `PeerAddresses` up to date without blocking the event loop.
+final class PeerAddressRecorder: Sendable {
+    private let file: PeerAddresses
+    private let latest = Mutex<[String]?>(nil)
+    private let writing = Mutex(())
+
+    init(_ directory: DataDirectory) { file = PeerAddresses(in: directory) }
+
+    func record(_ urls: [String]) {
+        guard latest.withLock({ exchange(&$0, with: urls) }) != urls else { return }
+        BackgroundPool.member.submit { [self] in
+            // After a failure, healing has the older addresses and those of the flags.
+            writing.withLock { _ in try? file.write(latest.withLock { $0 } ?? []) }
+        }
     }
 }

@@ -30,12 +30,6 @@ final class WorkerQueues: LogQueue, StateQueue {
         self.requestTimeout = requestTimeout
     }
 
-    var compactedRows: UInt64 { threads?.flushWorker.compactionReport.deletedRows ?? 0 }
-
-    var pinnedWALBytes: (log: Int, tree: Int) {
-        (threads?.log.readerGuard.pinnedBytes ?? 0, threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
-    }
-
     /// Lets the threads finish their work, joins them and unlocks the directory. `done` is called on the loop.
     func stop(_ done: @escaping @Sendable () -> Void) {
         files.isStopping = true

@@ -83,9 +83,7 @@ final class ForwardedWatches {
         (queued.v2, queued.v3) = (queued.v2 - handled.v2, queued.v3 - handled.v3)
         (requested.v2, requested.v3) = (requested.v2 - handled.v2, requested.v3 - handled.v3)
         guard queued.v3 <= Self.maxV3Bytes / 2 else { return }
-        let waiting = blocked
-        blocked = []
-        for number in waiting where streams[number]?.isPaused == false { resume(number) }
+        for number in exchange(&blocked, with: []) where streams[number]?.isPaused == false { resume(number) }
     }
 
     // MARK: The batch

@@ -64,15 +64,16 @@ package final class ReplicaService: @unchecked Sendable {
         } forward: { [weak service] in
             service?.links?.forward($0)
         }
+        let environment = WorkerEnvironment(
+            path: directory.path, maxV2Events: configuration.maxV2Events, fileLock: fileLock, mailbox: mailbox,
+            logEvent: logEvent, fail: fail)
         loop.execute { [service] in
             onStart(service)
             service.files.onSuspicion = { [weak service] in service?.suspect(because: $0) }
             opened.archiveWorker?.onCorruption { [weak service] error in
                 loop.execute { [service] in service?.files.handle(error) }
             }
-            let threads = ReplicaThreads(
-                opened, in: service.files.directory, maxV2Events: configuration.maxV2Events, fileLock: service.files.fileLock,
-                scrubber: scrubber, history: history, mailbox: mailbox, logEvent: logEvent, fail: fail)
+            let threads = ReplicaThreads(opened, scrubber: scrubber, history: history, environment)
             (service.queues.threads, service.files.threads) = (threads, threads)
             service.network.start(
                 service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,
@@ -128,12 +129,14 @@ package final class ReplicaService: @unchecked Sendable {
     package var members: [MemberRecord] { onLoop.membership.records }
 
     var statistics: ReplicaStatistics {
-        var counters = replica.statistics.counters(pinnedWALBytes: queues.pinnedWALBytes)
+        let threads = queues.threads
+        let pinned = (log: threads?.log.readerGuard.pinnedBytes ?? 0, tree: threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
+        var counters = replica.statistics.counters(pinnedWALBytes: pinned)
         links?.readCounts.withLockedValue { reads in
             counters.mvcc.ranges += reads.ranges
             counters.mvcc.transactions += reads.transactions
         }
-        counters.mvcc.compactedRows = queues.compactedRows
+        counters.mvcc.compactedRows = threads?.flushWorker.compactionReport.deletedRows ?? 0
         counters.hasCorruptFiles = files.survey.latest.hasCorruptFiles
         return ReplicaStatistics(
             counters: counters, store: replica.statistics.store, peers: network.records, followers: network.followers,

@@ -62,13 +62,11 @@ final class ApplyWorker: @unchecked Sendable {
     private var stateMachine: StateMachine
     private var reader: StateReader
     private let statePath: String
-    private let maxV2Events: Int
     let flushWorker: FlushWorker
     private let v2ScanWorker: V2ScanWorker
     let readPools: ReadPools
     private let catchUpReads: CatchUpReads
-    private let mailbox: LoopMailbox
-    private let fail: @Sendable (StorageError) -> Never
+    private let environment: WorkerEnvironment
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
     private var bufferingSince: Int64?
     private var lastAppliedAt: Int64 = 0
@@ -113,20 +111,16 @@ final class ApplyWorker: @unchecked Sendable {
         return policy
     }
 
-    init(
-        stateMachine: StateMachine, reader: StateReader, statePath: String, maxV2Events: Int, flushWorker: FlushWorker,
-        v2ScanWorker: V2ScanWorker, mailbox: LoopMailbox, fail: @escaping @Sendable (StorageError) -> Never
-    ) {
-        self.stateMachine = stateMachine
-        self.reader = reader
-        self.statePath = statePath
-        self.maxV2Events = maxV2Events
+    init(_ opened: OpenedStores, flushWorker: FlushWorker, v2ScanWorker: V2ScanWorker, _ environment: WorkerEnvironment) {
+        stateMachine = opened.stateMachine
+        reader = opened.stateReader
+        statePath = environment.directory.stateDatabase
         self.flushWorker = flushWorker
         self.v2ScanWorker = v2ScanWorker
-        self.mailbox = mailbox
-        self.fail = fail
-        let environment = ReadPool.Environment(path: statePath, pins: flushWorker.revisionPins, mailbox: mailbox, fail: fail)
-        readPools = ReadPools(environment) { [inbox] in inbox.wake() }
+        self.environment = environment
+        let pools = ReadPool.Environment(
+            path: statePath, pins: flushWorker.revisionPins, mailbox: environment.mailbox, fail: environment.fail)
+        readPools = ReadPools(pools) { [inbox] in inbox.wake() }
         catchUpReads = CatchUpReads(readPools) { [inbox] in inbox.wake() }
         flushWorker.onCommit { [inbox] in inbox.wake() }
     }
@@ -156,7 +150,7 @@ final class ApplyWorker: @unchecked Sendable {
             readPools.suspend()
             try flushAll()
         } catch {
-            fail(error)
+            environment.fail(error)
         }
     }
 
@@ -182,7 +176,7 @@ final class ApplyWorker: @unchecked Sendable {
         try reportExpirySlice(&messages)
         try resumeFlushWaiters(&messages)
         try catchUpReads.startScans(stateMachine)
-        mailbox.post(messages)
+        environment.mailbox.post(messages)
         catchUpReads.submitJobs()
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         waitForFlush()
@@ -239,7 +233,7 @@ final class ApplyWorker: @unchecked Sendable {
     /// Posts a large result immediately, blocking while the loop has a backlog of them. Clients can request large listings faster
     /// than the loop can send them.
     private func postWithBackpressure(_ messages: inout [LoopMessage], bytes: Int) {
-        mailbox.postWithBackpressure(messages, bytes: bytes)
+        environment.mailbox.postWithBackpressure(messages, bytes: bytes)
         messages = []
     }
 
@@ -348,7 +342,7 @@ final class ApplyWorker: @unchecked Sendable {
         reader = try StateReader(path: statePath, as: .reader)
         let old = stateMachine
         stateMachine = try StateMachine(
-            reader: reader, maxV2Events: maxV2Events, maxV2EventBytes: stateMachine.eventWindow.maxBytes,
+            reader: reader, maxV2Events: environment.maxV2Events, maxV2EventBytes: stateMachine.eventWindow.maxBytes,
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
         (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localMember) = (
             old.watched, old.wantsPrevious, old.localMember
@@ -367,7 +361,7 @@ final class ApplyWorker: @unchecked Sendable {
         }
         done()
         // First, so that the loop discards the results of catch-up queries whose cursors belong to the old file.
-        mailbox.post(exchange(&messages, with: []) + [.installed(AppliedState(stateMachine))])
+        environment.mailbox.post(exchange(&messages, with: []) + [.installed(AppliedState(stateMachine))])
         try readPools.resume(stateMachine)
     }
 
@@ -399,7 +393,7 @@ final class ApplyWorker: @unchecked Sendable {
         try reader.endRead()
         if let removedHash = flushWorker.handoff.takeCommit() { completeFlush(removedHash) }
         flushIfDue(isUrgent: false)
-        mailbox.post(messages)
+        environment.mailbox.post(messages)
         messages.removeAll()
         waitForFlush()
     }
@@ -473,7 +467,7 @@ final class ApplyWorker: @unchecked Sendable {
         while stateMachine.isFlushing || stateMachine.hasChanges {
             if flushWorker.isStalled { return }
             if let removedHash = flushWorker.handoff.takeCommit() { completeFlush(removedHash) }
-            flushNow()
+            if !stateMachine.isFlushing, let buffer = stateMachine.freeze() { flushWorker.handoff.submit(buffer) }
             if stateMachine.isFlushing { flushWorker.handoff.waitForCommit() }
         }
     }
@@ -483,10 +477,6 @@ final class ApplyWorker: @unchecked Sendable {
         if let unneeded = stateMachine.dropCachesAfterBurst() { flushWorker.submit(.free(unneeded)) }
     }
 
-    private func flushNow() {
-        guard !stateMachine.isFlushing, let buffer = stateMachine.freeze() else { return }
-        flushWorker.handoff.submit(buffer)
-    }
 }
 
 extension GetResult {

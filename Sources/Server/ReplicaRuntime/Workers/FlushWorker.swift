@@ -32,8 +32,6 @@ final class FlushWorker: @unchecked Sendable {
     let revisionPins = RevisionPins()
     let backlog = Mutex(0.0)
     private var store: StateWriter
-    private let directory: String
-    private let maxV2Events: Int
     let readerGuard: LongReaderGuard
     private let presence: Mutex<FilePresence>
     /// The files of the state database that is open. Callable from any thread.
@@ -43,10 +41,7 @@ final class FlushWorker: @unchecked Sendable {
     private let maxRecordedBytes = Atomic<Int>(.max)
     private let overhead = Atomic<Int>(0)
     private let needed = Atomic<Int>(0)
-    private let fileLock: StateFileLock
-    private let mailbox: LoopMailbox
-    private let logEvent: @Sendable (ReplicaLogEvent) -> Void
-    private let fail: @Sendable (StorageError) -> Never
+    private let environment: WorkerEnvironment
     let handoff: FlushHandoff
     let progress = DiskProgress()
     private let commitHook = Hook<Void>()
@@ -87,24 +82,15 @@ final class FlushWorker: @unchecked Sendable {
     /// The additional idle time after which the file is vacuumed.
     private static let vacuumDelayMilliseconds = 4000
 
-    /// - Parameter directory: the data directory's path.
-    init(
-        store: StateWriter, directory: String, maxV2Events: Int, fileLock: StateFileLock, mailbox: LoopMailbox,
-        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
-    ) {
+    init(store: StateWriter, _ environment: WorkerEnvironment) {
         handoff = FlushHandoff(to: inbox)
         self.store = store
-        self.directory = directory
-        self.maxV2Events = maxV2Events
-        readerGuard = LongReaderGuard(file: DataDirectory(path: directory).stateDatabase, logEvent: logEvent)
-        presence = Mutex(FilePresence(database: DataDirectory(path: directory).stateDatabase))
+        readerGuard = LongReaderGuard(file: environment.directory.stateDatabase, logEvent: environment.logEvent)
+        presence = Mutex(FilePresence(database: environment.directory.stateDatabase))
         // Checkpoint what the previous run left in the WAL. No caller waits for this.
         retriesCheckpoint = store.durable.index < store.state.applied.index
-        compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: logEvent)
-        self.fileLock = fileLock
-        self.mailbox = mailbox
-        self.logEvent = logEvent
-        self.fail = fail
+        compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: environment.logEvent)
+        self.environment = environment
     }
 
     func submit(_ item: Item) { inbox.submit(item) }
@@ -117,6 +103,14 @@ final class FlushWorker: @unchecked Sendable {
         vacuumWaiters.add(compacted: compacted, done: done)
         // Checked after adding, so that either this or the stall completes the waiter.
         if isStalled { vacuumWaiters.completeAll() } else { inbox.submit(.vacuum) }
+    }
+
+    /// Erases the rows that the flushes and compactions so far have deleted, then calls `done` on any thread.
+    func erase(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
+        eraser.add(isClient: isClient, done: done)
+        // Checked after adding, so that either this or the stall itself fails the request.
+        releaseWaitersIfStalled()
+        submit(.vacuum)
     }
 
     /// Frees `value` on this thread unless it has a backlog, because values would pile up while it waits for disk space.
@@ -188,8 +182,8 @@ final class FlushWorker: @unchecked Sendable {
                         try swap()
                         swapped()
                     case .freeze(let done):
-                        done(try store.freeze(savingIn: DataDirectory(path: directory).transfer))
-                        mailbox.post([.stateDurable(store.durable.index)])
+                        done(try store.freeze(savingIn: environment.directory.transfer))
+                        environment.mailbox.post([.stateDurable(store.durable.index)])
                     case .stop: isStopping = true
                     }
                 }
@@ -202,7 +196,7 @@ final class FlushWorker: @unchecked Sendable {
             eraser.failClients(.stopped)
             try closeStore()
         } catch {
-            fail(error)
+            environment.fail(error)
         }
     }
 
@@ -234,7 +228,7 @@ final class FlushWorker: @unchecked Sendable {
     private static let ampleWALBudgetBytes = 32 << 20
 
     private func measureSpace(isBlocked: Bool) throws(StorageError) {
-        try store.setBudget(SpaceBudget(diskOf: directory))
+        try store.setBudget(SpaceBudget(diskOf: environment.path))
         maxBufferBytes.store(store.budget.walBytes, ordering: .relaxed)
         maxRecordedBytes.store(store.history?.maxFlushBytes ?? .max, ordering: .relaxed)
         let bytes = try isBlocked || store.blockedWALBytes > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
@@ -354,7 +348,7 @@ final class FlushWorker: @unchecked Sendable {
         do {
             // If a reader blocks the truncation, it is retried later.
             guard try store.truncateWAL() else { return }
-            mailbox.post([.stateDurable(store.durable.index, isIdle: true)])
+            environment.mailbox.post([.stateDurable(store.durable.index, isIdle: true)])
         } catch .diskFull {
             // The WAL still has everything; the next flush triggers another attempt.
         } catch { throw error }
@@ -380,17 +374,14 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     private func swap() throws(StorageError) {
-        let directory = DataDirectory(path: directory)
+        let directory = environment.directory
+        let path = directory.stateDatabase
         try closeStore()
-        try open(directory.stateDatabase) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
-    }
-
-    private func open(_ path: String, _ swap: () throws(StorageError) -> Void) throws(StorageError) {
         while true {
             do {
-                try fileLock.withLock(swap)
+                try environment.fileLock.withLock { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
                 let history = store.history
-                store = try StateWriter(path, maxV2Events: maxV2Events)
+                store = try StateWriter(path, maxV2Events: environment.maxV2Events)
                 store.history = history
                 break
             } catch {
@@ -404,7 +395,7 @@ final class FlushWorker: @unchecked Sendable {
         isCompacting = true
         handoff.discardCommits()
         isSwapPending.store(false, ordering: .relaxed)
-        if handoff.setRetrying(false) { mailbox.post([.writeStalled(.state, nil)]) }
+        if handoff.setRetrying(false) { environment.mailbox.post([.writeStalled(.state, nil)]) }
     }
 
     private func write(_ buffer: WriteBuffer) throws(StorageError) {
@@ -414,18 +405,18 @@ final class FlushWorker: @unchecked Sendable {
         let deletedKeys = buffer.largeDeletionKeys
         let begin = WallClock.monotonic
         let isLong = FlushPolicy.headroom(deletedKeys: deletedKeys) == FlushPolicy.maxHeadroom
-        if isLong { logEvent(.largeDeletionStarted(keys: deletedKeys)) }
+        if isLong { environment.logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         var removedHash = StateHash()
         let isWritten = try retrying { () throws(StorageError) in
             let start = WallClock.monotonic
             try store.sizeCache(forDirtyBytes: policy.dirtyBytes, hasLargeDeletion: buffer.hasLargeDeletion)
             let written = try store.measureWrittenBytes { () throws(StorageError) in removedHash = try store.write(buffer) }
             if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
-            mailbox.post([.commitDuration(nanoseconds: UInt64(WallClock.monotonic - start), isLog: false)])
+            environment.mailbox.post([.commitDuration(nanoseconds: UInt64(WallClock.monotonic - start), isLog: false)])
         }
         // If the write was abandoned, the log still has the entries and the next start applies them again.
         guard isWritten else { return }
-        if isLong { logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: WallClock.monotonic - begin)) }
+        if isLong { environment.logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: WallClock.monotonic - begin)) }
         handoff.recordCommit(removedHash)
         commitHook.call(())
     }
@@ -440,7 +431,7 @@ final class FlushWorker: @unchecked Sendable {
                 try body()
                 if retry.reported != nil {
                     handoff.setRetrying(false)
-                    mailbox.post([.writeStalled(.state, nil)])
+                    environment.mailbox.post([.writeStalled(.state, nil)])
                 }
                 return true
             } catch {
@@ -449,7 +440,7 @@ final class FlushWorker: @unchecked Sendable {
                 if reason == .diskFull { store.thaw(because: "the member's disk is full; free some space, and try again") }
                 if retry.recordFailure(reason) {
                     markStalled()
-                    mailbox.post([.writeStalled(.state, reason)])
+                    environment.mailbox.post([.writeStalled(.state, reason)])
                     if reason == .locked { readerGuard.reportLockHolder() }
                 }
                 if mustAbandonWrite {
@@ -482,7 +473,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Truncates the WAL, which also allows the log to be compacted.
     private func reclaimSpace() throws(StorageError) {
-        if try store.reclaimSpace() { mailbox.post([.stateDurable(store.durable.index)]) }
+        if try store.reclaimSpace() { environment.mailbox.post([.stateDurable(store.durable.index)]) }
     }
 
     private func checkpoint(force: Bool) throws(StorageError) {
@@ -490,7 +481,7 @@ final class FlushWorker: @unchecked Sendable {
             if try store.checkpointIfDue(force: force) {
                 retriesCheckpoint = false
                 if let index = durabilityTarget, store.durable.index >= index { durabilityTarget = nil }
-                mailbox.post([.stateDurable(store.durable.index)])
+                environment.mailbox.post([.stateDurable(store.durable.index)])
             } else if force {
                 retriesCheckpoint = true
             }

@@ -25,14 +25,12 @@ final class Inbox<Item>: @unchecked Sendable {
 
     /// Returns all queued items. Blocks until there is an item, `wake` is called or the timeout expires.
     func takeAll(timeoutMilliseconds: Int? = nil) -> [Item] {
-        var taken: [Item] = []
         changed.wait(deadline: timeoutMilliseconds.map { WallClock.monotonic + Int64($0) * 1_000_000 }) {
             !items.isEmpty || isWoken
         }
-        changed.withLock {
+        return changed.withLock {
             isWoken = false
-            swap(&taken, &items)
+            return exchange(&items, with: [])
         }
-        return taken
     }
 }

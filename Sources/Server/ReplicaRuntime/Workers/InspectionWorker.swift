@@ -9,12 +9,6 @@ import Synchronization
 /// Runs the queries of `etclitectl history`, `diff` and `du` in the background. They read only files, so the apply thread passes
 /// each one on when the changes before it are flushed.
 final class InspectionWorker: Sendable {
-    struct Job: Sendable {
-        let cancellation: CancellationToken
-        /// Called once, even after a cancellation, unless the member stops.
-        let run: @Sendable (Inspection) -> Void
-    }
-
     let isRecording: Bool
     let forgetter: Forgetter?
     /// The client API limits the queries in progress.
@@ -34,13 +28,15 @@ final class InspectionWorker: Sendable {
         (self.isRecording, statePath, self.fileLock, self.fail) = (isRecording, directory.stateDatabase, fileLock, fail)
     }
 
-    func submit(_ job: Job, through applyWorker: ApplyWorker) {
+    /// See `InspectionBackend.inspect`. `work` is called once, even after a cancellation, unless the member stops.
+    func submit(_ work: @escaping @Sendable (Inspection) -> Void, through applyWorker: ApplyWorker) -> @Sendable () -> Void {
+        let cancellation = CancellationToken()
         applyWorker.submit(
-            .awaitFlush(job.cancellation) { [self] flushed in
+            .awaitFlush(cancellation) { [self] flushed in
                 pool.submit(
-                    run: { job.run(Inspection(self, flushed: flushed, cancellation: job.cancellation)) },
-                    interrupt: { job.cancellation.cancel() })
+                    run: { work(Inspection(self, flushed: flushed, cancellation: cancellation)) }, interrupt: cancellation.cancel)
             })
+        return cancellation.cancel
     }
 
     func stop() { pool.stop() }
@@ -49,19 +45,25 @@ final class InspectionWorker: Sendable {
     /// Nil if the history is turned off.
     func listSegments() -> SegmentCatalog.Listing? { isRecording ? catalog.withLock { $0.list() } : nil }
 
-    /// Opens a new reader for each short read, because a snapshot may have replaced the file.
     func readState<Value>(_ body: (StateReader) throws(StorageError) -> Value) throws(HistoryError) -> Value {
         do throws(StorageError) {
-            let reader = try fileLock.withLock { () throws(StorageError) in
-                let reader = try StateReader(path: statePath, as: .reader)
-                try reader.beginRead()
-                return reader
-            }
+            let reader = try fileLock.beginRead(of: statePath)
             defer { reader.close() }
             return try body(reader)
         } catch {
             if case .corrupted = error { fail(error) }
             throw .unreadable(error.description)
+        }
+    }
+}
+
+extension StateFileLock {
+    /// Opens a new reader for one scan, because a snapshot may have replaced the file. An open reader keeps working after a swap.
+    func beginRead(of path: String) throws(StorageError) -> StateReader {
+        try withLock { () throws(StorageError) in
+            let reader = try StateReader(path: path, as: .reader)
+            try reader.beginRead()
+            return reader
         }
     }
 }

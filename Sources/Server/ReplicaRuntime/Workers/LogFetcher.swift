@@ -15,15 +15,9 @@ final class LogFetcher: @unchecked Sendable {
     }
 
     private let inbox = Inbox<Item>()
-    private let log: String
-    private let mailbox: LoopMailbox
-    private let fail: @Sendable (StorageError) -> Never
+    private let environment: WorkerEnvironment
 
-    init(log: String, mailbox: LoopMailbox, fail: @escaping @Sendable (StorageError) -> Never) {
-        self.log = log
-        self.mailbox = mailbox
-        self.fail = fail
-    }
+    init(_ environment: WorkerEnvironment) { self.environment = environment }
 
     // MARK: On the loop
 
@@ -44,13 +38,13 @@ final class LogFetcher: @unchecked Sendable {
                 case .read(let message):
                     var payloads: [EntryPayload]?
                     do throws(StorageError) {
-                        if reader == nil { reader = try LogReader(log) }
+                        if reader == nil { reader = try LogReader(environment.directory.log) }
                         if let reader { payloads = try read(message, reader) }
                     } catch {
                         // Errors other than corruption are transient: the leader will probe the peer's position again.
-                        if case .corrupted = error { fail(error) }
+                        if case .corrupted = error { environment.fail(error) }
                     }
-                    mailbox.post([.fetched(message, payloads)])
+                    environment.mailbox.post([.fetched(message, payloads)])
                 }
             }
         }

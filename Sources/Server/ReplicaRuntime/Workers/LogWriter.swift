@@ -38,12 +38,10 @@ final class LogWriter: @unchecked Sendable {
     /// Monotonic nanoseconds.
     private var nextInspection: Int64 = 0
     private var lastWrite = WallClock.monotonic
-    private let directory: String
     private let logDirectory: String
     private let isOnStateDisk: Bool
     private let applyWorker: ApplyWorker
-    private let mailbox: LoopMailbox
-    private let fail: @Sendable (StorageError) -> Never
+    private let environment: WorkerEnvironment
     /// The index up to which the log is to be compacted; 0: none. Not an item of the inbox, because a write that waits for disk
     /// space must be able to compact the log.
     private let compactionTarget = Atomic<UInt64>(0)
@@ -59,21 +57,15 @@ final class LogWriter: @unchecked Sendable {
     private let isStopping = Atomic<Bool>(false)
     private let stopRequested = Condition()
 
-    init(
-        store: LogStore, directory: String, eraser: LogEraser, applyWorker: ApplyWorker, mailbox: LoopMailbox,
-        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
-        fail: @escaping @Sendable (StorageError) -> Never
-    ) {
+    init(store: LogStore, eraser: LogEraser, applyWorker: ApplyWorker, _ environment: WorkerEnvironment) {
         (self.store, self.eraser) = (store, eraser)
-        let paths = DataDirectory(path: directory)
-        readerGuard = LongReaderGuard(file: paths.log, logEvent: logEvent)
-        self.directory = directory
+        let paths = environment.directory
+        readerGuard = LongReaderGuard(file: paths.log, logEvent: environment.logEvent)
         (logDirectory, isOnStateDisk) = (paths.logDirectory, paths.isLogOnStateDisk)
         dataFiles = FilePresence([paths.log, paths.log + "-wal"])
         lockFiles = FilePresence([paths.lockFile, paths.log + "-shm"])
         self.applyWorker = applyWorker
-        self.mailbox = mailbox
-        self.fail = fail
+        self.environment = environment
     }
 
     func submit(_ item: Item) { inbox.submit(item) }
@@ -109,7 +101,7 @@ final class LogWriter: @unchecked Sendable {
             }
             try closeStore()
         } catch {
-            fail(error)
+            environment.fail(error)
         }
     }
 
@@ -176,7 +168,7 @@ final class LogWriter: @unchecked Sendable {
         let budget = SpaceBudget(diskOf: logDirectory)
         guard budget != store.budget else { return }
         store.budget = budget
-        mailbox.post([.logBytesAllowed(budget.logBytes)])
+        environment.mailbox.post([.logBytesAllowed(budget.logBytes)])
     }
 
     private func reclaimExcess(isIdle: Bool) throws(StorageError) {
@@ -202,7 +194,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// Returns false if the write is stalled and the thread must end.
     private func install(_ incoming: IncomingSnapshot) throws(StorageError) -> Bool {
-        let directory = DataDirectory(path: directory)
+        let directory = environment.directory
         guard
             try retryingWhileStalled({ () throws(StorageError) in
                 // An earlier attempt may already have staged the file.
@@ -265,7 +257,7 @@ final class LogWriter: @unchecked Sendable {
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
         messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
-        mailbox.post(messages)
+        environment.mailbox.post(messages)
         return true
     }
 
@@ -286,7 +278,7 @@ final class LogWriter: @unchecked Sendable {
         guard entries.first?.index == index.next else {
             throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
         }
-        mailbox.post([.entriesRead(entries)])
+        environment.mailbox.post([.entriesRead(entries)])
     }
 
     private static let maxReadBytes = 8 << 20
@@ -301,18 +293,18 @@ final class LogWriter: @unchecked Sendable {
             do {
                 try dataFiles.require()
                 try body()
-                if retry.reported != nil { mailbox.post([.writeStalled(.log, nil)]) }
+                if retry.reported != nil { environment.mailbox.post([.writeStalled(.log, nil)]) }
                 return true
             } catch {
                 guard let reason = error.writeStall else { throw error }
                 if isStopping.load(ordering: .relaxed) {
                     // The last flush must not wait for entries that this thread will never write.
-                    mailbox.post([.writeStalled(.log, reason)])
+                    environment.mailbox.post([.writeStalled(.log, reason)])
                     return false
                 }
                 if reason == .removed { try store.rescueWAL() }
                 if retry.recordFailure(reason) {
-                    mailbox.post([.writeStalled(.log, reason)])
+                    environment.mailbox.post([.writeStalled(.log, reason)])
                     if reason == .locked { readerGuard.reportLockHolder() }
                 }
                 if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
@@ -343,7 +335,7 @@ final class LogWriter: @unchecked Sendable {
         guard target > 0 else { return false }
         // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
         let before = store.compactionPoint
-        defer { if store.compactionPoint != before { mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
+        defer { if store.compactionPoint != before { environment.mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
         do {
             guard try store.compactStep(upTo: Index(target), shouldStop: shouldStop) else { return true }
         } catch {
@@ -354,4 +346,17 @@ final class LogWriter: @unchecked Sendable {
         // A higher target may have arrived in the meantime.
         return !compactionTarget.compareExchange(expected: target, desired: 0, ordering: .relaxed).exchanged
     }
+}
+
+/// A received and verified snapshot. Installing it passes through the threads in this order:
+///
+///     log thread     stages the file, and records the pending swap in one transaction of log.db
+///     apply thread   closes the old state database
+///     flush thread   closes it too, swaps the files and opens the new one
+///     apply thread   continues with the new state database
+///     log thread     clears the record of the pending swap
+struct IncomingSnapshot: Sendable {
+    /// The received file.
+    let path: String
+    let manifest: CopyManifest
 }

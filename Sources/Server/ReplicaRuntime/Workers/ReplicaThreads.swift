@@ -5,6 +5,19 @@ import ReplicaCore
 import StateTransfer
 import StorageFiles
 
+/// The settings and state that the workers of a replica share.
+struct WorkerEnvironment: Sendable {
+    /// The path of the data directory.
+    let path: String
+    let maxV2Events: Int
+    let fileLock: StateFileLock
+    let mailbox: LoopMailbox
+    let logEvent: @Sendable (ReplicaLogEvent) -> Void
+    let fail: @Sendable (StorageError) -> Never
+
+    var directory: DataDirectory { DataDirectory(path: path) }
+}
+
 /// The long-lived worker threads of a replica (log, apply, flush, history, scrub and fetch), and its scan workers.
 final class ReplicaThreads: Sendable {
     let log: LogWriter
@@ -19,47 +32,31 @@ final class ReplicaThreads: Sendable {
     private let applyThread: WorkerThread
     private let flushThread: WorkerThread
 
-    init(
-        _ opened: OpenedStores, in directory: DataDirectory, maxV2Events: Int, fileLock: StateFileLock, scrubber: Scrubber,
-        history: HistorySettings, mailbox: LoopMailbox,
-        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
-    ) {
-        let flushWorker = FlushWorker(
-            store: opened.stateWriter, directory: directory.path, maxV2Events: maxV2Events, fileLock: fileLock,
-            mailbox: mailbox, logEvent: logEvent,
-            fail: fail)
+    init(_ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, _ environment: WorkerEnvironment) {
+        let directory = environment.directory
         self.scrubber = scrubber
-        let scanWorker = V2ScanWorker(
-            statePath: directory.stateDatabase, transfer: directory.transfer, fileLock: fileLock, mailbox: mailbox,
-            logEvent: logEvent, fail: fail)
-        let logEraser = LogEraser(retention: history.retention, mailbox: mailbox)
+        flushWorker = FlushWorker(store: opened.stateWriter, environment)
+        scanWorker = V2ScanWorker(environment)
+        let logEraser = LogEraser(retention: history.retention, mailbox: environment.mailbox)
         let forgetter = Forgetter(
             directory, history, logEnd: opened.log.tail.position.index, scrubber: scrubber, flushWorker: flushWorker,
-            logEraser: logEraser, archiveWorker: opened.archiveWorker, logEvent: logEvent)
+            logEraser: logEraser, archiveWorker: opened.archiveWorker, logEvent: environment.logEvent)
         inspector = InspectionWorker(
-            directory, isRecording: opened.stateMachine.isRecording, fileLock: fileLock, forgetter: forgetter, fail: fail)
+            directory, isRecording: opened.stateMachine.isRecording, fileLock: environment.fileLock, forgetter: forgetter,
+            fail: environment.fail)
         opened.stateMachine.localMember = opened.log.identity.member
-        let applyWorker = ApplyWorker(
-            stateMachine: opened.stateMachine, reader: opened.stateReader, statePath: directory.stateDatabase,
-            maxV2Events: maxV2Events, flushWorker: flushWorker, v2ScanWorker: scanWorker, mailbox: mailbox, fail: fail)
+        applyWorker = ApplyWorker(opened, flushWorker: flushWorker, v2ScanWorker: scanWorker, environment)
         scanWorker.register = { [weak applyWorker] in applyWorker?.submit(.resumeWatch($0)) }
         scanWorker.readWithoutFile = { [weak applyWorker] in applyWorker?.submit(.read($0)) }
-        let log = LogWriter(
-            store: opened.log, directory: directory.path, eraser: logEraser, applyWorker: applyWorker, mailbox: mailbox,
-            logEvent: logEvent, fail: fail)
-        flushThread = WorkerThread(name: "flush") { flushWorker.run() }
-        applyThread = WorkerThread(name: "apply") { applyWorker.run() }
-        logThread = WorkerThread(name: "log") { log.progress.run(log.run) }
-        let fetcher = LogFetcher(log: directory.log, mailbox: mailbox, fail: fail)
-        WorkerThread(name: "fetch") { fetcher.run() }.detach()
+        log = LogWriter(store: opened.log, eraser: logEraser, applyWorker: applyWorker, environment)
+        flushThread = WorkerThread(name: "flush") { [flushWorker] in flushWorker.run() }
+        applyThread = WorkerThread(name: "apply") { [applyWorker] in applyWorker.run() }
+        logThread = WorkerThread(name: "log") { [log] in log.progress.run(log.run) }
+        fetcher = LogFetcher(environment)
+        WorkerThread(name: "fetch") { [fetcher] in fetcher.run() }.detach()
         archiveWorker = opened.archiveWorker
         archiveWorker?.start(flushWorker: flushWorker)
-        scrubber.start(flushWorker, fileLock: fileLock, fail: fail)
-        self.fetcher = fetcher
-        self.log = log
-        self.applyWorker = applyWorker
-        self.flushWorker = flushWorker
-        self.scanWorker = scanWorker
+        scrubber.start(flushWorker, fileLock: environment.fileLock, fail: environment.fail)
     }
 
     /// Stops the threads in pipeline order, so that everything proposed is written, everything dispatched is applied and

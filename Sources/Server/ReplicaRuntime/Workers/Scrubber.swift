@@ -21,15 +21,12 @@ package final class Scrubber: Sendable {
         package var leftovers: String?
     }
 
-    private struct Request: Sendable {
-        let onSound: @Sendable () -> Void
-    }
-
     private let directory: String
     private let interval: Int64
     private let report: @Sendable (String) -> Void
     private let counters = Mutex(Metrics())
-    private let inbox = Inbox<Request>()
+    /// The `onSound` of each requested check.
+    private let inbox = Inbox<@Sendable () -> Void>()
     private let isStopping = Atomic(false)
     private let running = Mutex(CancellationToken())
     private let thread = Mutex<WorkerThread?>(nil)
@@ -64,7 +61,7 @@ package final class Scrubber: Sendable {
     /// Starts a new check, and calls `onSound` on the scrub's thread once that has passed.
     func requestCheck(onSound: @escaping @Sendable () -> Void) {
         interrupt()
-        inbox.submit(Request(onSound: onSound))
+        inbox.submit(onSound)
     }
 
     /// Abandons the current pass, which is repeated later.
@@ -79,7 +76,7 @@ package final class Scrubber: Sendable {
 
     private func run(_ flushWorker: FlushWorker, _ fileLock: StateFileLock) throws(StorageError) {
         let logFiles = FilePresence(database: DataDirectory(path: directory).log)
-        var (requests, pause) = ([Request](), Self.delayNanoseconds)
+        var (requests, pause) = ([@Sendable () -> Void](), Self.delayNanoseconds)
         while true {
             requests += inbox.takeAll(timeoutMilliseconds: interval > 0 || !requests.isEmpty ? Int(pause / 1_000_000) : nil)
             let (start, cancellation) = (WallClock.monotonic, CancellationToken())
@@ -90,7 +87,7 @@ package final class Scrubber: Sendable {
                 if requests.isEmpty { pause = max(pause, WallClock.monotonic - start) }
                 continue
             }
-            for request in requests { request.onSound() }
+            for onSound in requests { onSound() }
             requests = []
             guard checkLog(logFiles, cancellation) else { continue }
             pause = max(interval, (WallClock.monotonic - start) * Self.pauseFactor)

@@ -46,12 +46,7 @@ final class V2ScanWorker: @unchecked Sendable {
 
     /// During listings of 1,000,000 keys, the low priority lowered the p99 of PUTs from at least 13.6 ms to 9.3 ms.
     private let pool = BackgroundPool(name: "scan", maxThreads: 1, isLowPriority: true)
-    private let statePath: String
-    private let transfer: String
-    private let fileLock: StateFileLock
-    private let mailbox: LoopMailbox
-    private let logEvent: @Sendable (ReplicaLogEvent) -> Void
-    private let fail: @Sendable (StorageError) -> Never
+    private let environment: WorkerEnvironment
     private let files = Atomic<Int>(0)
     /// Whether a listing is waiting because `maxFiles` is reached.
     private let isWaitingForFileSlot = Atomic<Bool>(false)
@@ -64,18 +59,7 @@ final class V2ScanWorker: @unchecked Sendable {
     /// A new transaction starts after this many events, because the state database's WAL cannot be reset during one.
     private static let maxEventsPerTransaction = 50_000
 
-    init(
-        statePath: String, transfer: String, fileLock: StateFileLock, mailbox: LoopMailbox,
-        logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
-        fail: @escaping @Sendable (StorageError) -> Never
-    ) {
-        self.statePath = statePath
-        self.transfer = transfer
-        self.fileLock = fileLock
-        self.mailbox = mailbox
-        self.logEvent = logEvent
-        self.fail = fail
-    }
+    init(_ environment: WorkerEnvironment) { self.environment = environment }
 
     func submit(_ listing: Listing) {
         let cancelled = LoopMessage.read(number: listing.number, ReadResult(.unavailable(.stopped), index: 0))
@@ -93,7 +77,7 @@ final class V2ScanWorker: @unchecked Sendable {
     ) {
         let withdraw = pool.submit(from: client, run: run) { cancellation.cancel() }
         let cancel: @Sendable () -> Void = { [self] in
-            if withdraw() { mailbox.post([message]) } else { fileSlotChanged.notifyAll() }
+            if withdraw() { environment.mailbox.post([message]) } else { fileSlotChanged.notifyAll() }
         }
         cancellation.onCancel(cancel)
         if cancellation.isCancelled { cancel() }
@@ -106,7 +90,9 @@ final class V2ScanWorker: @unchecked Sendable {
 
     private func serve(_ listing: Listing) {
         let result = readResult(of: listing)
-        guard case .unavailable(.diskFull) = result.outcome else { return mailbox.post([.read(number: listing.number, result)]) }
+        guard case .unavailable(.diskFull) = result.outcome else {
+            return environment.mailbox.post([.read(number: listing.number, result)])
+        }
         var listing = listing
         listing.isWithoutFile = true
         readWithoutFile(listing)
@@ -127,25 +113,15 @@ final class V2ScanWorker: @unchecked Sendable {
             try scanEvents(scan)
         } catch {
             report(error)
-            mailbox.post([.watchRejected(scan.token, scan.path)])
+            environment.mailbox.post([.watchRejected(scan.token, scan.path)])
         }
     }
 
     /// Corruption is fatal wherever it is found. Any other error, such as running out of file descriptors, fails only this
     /// request.
     private func report(_ error: StorageError) {
-        if case .corrupted = error { fail(error) }
-        logEvent(.scanFailed(error.description))
-    }
-
-    /// Opens a new reader for each scan, because a snapshot may have replaced the file. An open reader keeps working after a
-    /// swap.
-    private func open() throws(StorageError) -> StateReader {
-        try fileLock.withLock { () throws(StorageError) in
-            let reader = try StateReader(path: statePath, as: .reader)
-            try reader.beginRead()
-            return reader
-        }
+        if case .corrupted = error { environment.fail(error) }
+        environment.logEvent(.scanFailed(error.description))
     }
 
     // MARK: Listings
@@ -165,7 +141,7 @@ final class V2ScanWorker: @unchecked Sendable {
         waitForFileSlot(listing)
         if listing.cancellation.isCancelled { return unavailable(.stopped) }
         guard WallClock.monotonic < listing.deadline else { return unavailable(.timedOut) }
-        let reader = try open()
+        let reader = try environment.fileLock.beginRead(of: environment.directory.stateDatabase)
         defer { reader.close() }
         let state = try reader.runningState()
         let tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: state.hash), index: state.keysIndex)
@@ -178,7 +154,7 @@ final class V2ScanWorker: @unchecked Sendable {
         guard var encoder = listing.encoder as? any ListingEncoding<ByteBuffer> else {
             return ReadResult(.rejected(.notAFile(listing.path)), index: state.keysIndex)
         }
-        guard let output = BodyFile(in: transfer) else {
+        guard let output = BodyFile(in: environment.directory.transfer) else {
             return unavailable([ENOSPC, EDQUOT].contains(errno) ? .diskFull : .overloaded)
         }
         var body = ByteBufferAllocator().buffer(capacity: 2 * Self.chunkBytes)
@@ -207,11 +183,11 @@ final class V2ScanWorker: @unchecked Sendable {
 
     private func scanEvents(_ scan: WatchScan) throws(StorageError) {
         var scan = scan
-        let reader = try open()
+        let reader = try environment.fileLock.beginRead(of: environment.directory.stateDatabase)
         defer { reader.close() }
         while true {
             // The apply thread would only submit a cancelled scan again. The rejection makes the loop unwatch the path.
-            if scan.cancellation.isCancelled { return mailbox.post([.watchRejected(scan.token, scan.path)]) }
+            if scan.cancellation.isCancelled { return environment.mailbox.post([.watchRejected(scan.token, scan.path)]) }
             try reader.beginRead()
             let state = try reader.runningState()
             let oldest = try reader.oldestEvent() ?? state.keysIndex + 1
@@ -233,7 +209,7 @@ final class V2ScanWorker: @unchecked Sendable {
     }
 
     private func postResult(_ scan: WatchScan, _ lookup: EventLookup, _ index: UInt64) {
-        mailbox.postWithBackpressure([.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
+        environment.mailbox.postWithBackpressure([.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
     }
 }
 
@@ -267,8 +243,5 @@ private final class BodyFile {
     }
 
     /// Transfers ownership of the descriptor to the caller.
-    func releaseDescriptor() -> Int32 {
-        defer { descriptor = -1 }
-        return descriptor
-    }
+    func releaseDescriptor() -> Int32 { exchange(&descriptor, with: -1) }
 }

@@ -105,13 +105,3 @@ final class StateEraser: @unchecked Sendable {
         return false
     }
 }
-
-extension FlushWorker {
-    /// Erases the rows that the flushes and compactions so far have deleted, then calls `done` on any thread.
-    func erase(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
-        eraser.add(isClient: isClient, done: done)
-        // Checked after adding, so that either this or the stall itself fails the request.
-        releaseWaitersIfStalled()
-        submit(.vacuum)
-    }
-}
