@@ -1,9 +1,6 @@
 import Background
-import Codec
 import Glibc
 import Logging
-import NIOCore
-import NIOPosix
 import ReplicaRuntime
 import StorageFiles
 

@@ -1,6 +1,5 @@
 import DequeModule
 import NIOCore
-import ReplicaRuntime
 
 /// The MVCC history that automatic compaction retains (`--auto-compaction-mode`, `--auto-compaction-retention`).
 package enum CompactionRetention: Equatable, Sendable {

@@ -1,6 +1,5 @@
 import History
 import HistoryStore
-import ReplicaCore
 import StateStore
 import StateTransfer
 import StorageFiles

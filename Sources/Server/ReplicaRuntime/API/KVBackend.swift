@@ -1,6 +1,5 @@
 import Auth
 import MVCC
-import NIOCore
 import ReplicaCore
 
 /// The replica's interface for the v3 KV, Lease and Watch services.

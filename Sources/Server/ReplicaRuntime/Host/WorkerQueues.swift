@@ -1,7 +1,6 @@
 import Auth
 import Background
 import Codec
-import MVCC
 import NIOCore
 import Raft
 import ReplicaCore

@@ -1,4 +1,3 @@
-import MVCC
 import ReplicaCore
 import V2Store
 

@@ -1,4 +1,3 @@
-import Auth
 import Fairness
 import MVCC
 import NIOCore

@@ -1,14 +1,12 @@
 import Codec
 import HistoryStore
 import Members
-import Raft
 import RaftLog
 import Repair
 import ReplicaCore
 import StateStore
 import StateTransfer
 import StorageFiles
-import V2Store
 
 /// The stores of a data directory, opened and checked before any worker thread starts.
 ///

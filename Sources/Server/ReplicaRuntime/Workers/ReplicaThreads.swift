@@ -1,6 +1,5 @@
 import Background
 import HistoryStore
-import Raft
 import ReplicaCore
 import StateTransfer
 import StorageFiles

@@ -1,5 +1,4 @@
 import ClientAPI
-import HTTPTransport
 import NIOConcurrencyHelpers
 import NIOCore
 import ReplicaCore

@@ -1,7 +1,6 @@
 import Glibc
 import NIOCore
 import NIOPosix
-import PeerTransport
 import Raft
 import Recovery
 import StorageFiles

@@ -6,7 +6,6 @@ import Manual
 import Members
 import NIOConcurrencyHelpers
 import NIOCore
-import PeerTransport
 import Raft
 import Recovery
 import ReplicaCore

@@ -2,8 +2,6 @@ import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import Members
-import NIOCore
-import ReplicaCore
 
 /// Joins a cluster through `-peers`, as in etcd 0.4.6: the new member asks the listed peers to add it, and then starts.
 ///

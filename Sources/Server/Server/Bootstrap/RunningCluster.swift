@@ -1,5 +1,4 @@
 import ClientAPI
-import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import Members

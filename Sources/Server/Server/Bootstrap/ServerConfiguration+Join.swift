@@ -1,6 +1,5 @@
 import Discovery
 import GoCompat
-import NIOCore
 
 extension ServerConfiguration {
     /// The URLs of the other members, sorted.

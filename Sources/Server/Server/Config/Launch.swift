@@ -1,5 +1,4 @@
 import GoCompat
-import Logging
 import Manual
 
 /// The result of parsing the options: run the server, or print a text and exit.
@@ -106,7 +105,7 @@ private struct LaunchAttempt {
             "Loading server configuration from \(GoFormat.quoted(path)). "
                 + "Other configuration command line flags and environment variables will be ignored if provided.")
         var file = ConfigFile()
-        do throws(StartupError) {
+        do {
             // The warnings so far are printed before an error too.
             defer { notices += file.notices }
             try file.merge(hostEnvironment.requireText(path))

@@ -1,4 +1,3 @@
-import APICommon
 import ClientAPI
 import Discovery
 import GRPCTransport
@@ -12,7 +11,6 @@ import PeerTransport
 import Proxy
 import Raft
 import ReplicaCore
-import Replication
 import StorageFiles
 import V3API
 

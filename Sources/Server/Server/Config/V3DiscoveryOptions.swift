@@ -1,7 +1,6 @@
 import Discovery
 import GoCompat
 import HTTPTransport
-import TLS
 
 /// The options of v3 discovery, and the `discovery-config` block that holds them in a config file.
 enum V3DiscoveryOptions {

@@ -1,5 +1,4 @@
 import GoCompat
-import NIOCore
 
 /// The options of `etclite gateway start`. The flags are the same as etcd's.
 package struct GatewayOptions: Equatable, Sendable {

@@ -1,4 +1,3 @@
-import Discovery
 import Logging
 import Repair
 import StorageFiles

@@ -3,7 +3,6 @@ import Discovery
 import Glibc
 import HTTPTransport
 import Logging
-import ReplicaRuntime
 import TLS
 
 /// The TLS policies of this process and their reloading: one for the client ports, one for incoming and outgoing peer

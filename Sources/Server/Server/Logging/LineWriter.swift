@@ -1,7 +1,6 @@
 import Background
 import Dispatch
 import Glibc
-import ReplicaRuntime
 import Synchronization
 
 /// Writes lines to a file descriptor on a dedicated thread, so that callers never block, whatever the reader does.

@@ -2,7 +2,6 @@ import APICommon
 import Auth
 import MVCC
 import ReplicaCore
-import ReplicaRuntime
 
 /// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to
 /// list it.

@@ -1,6 +1,4 @@
-import APICommon
 import Codec
-import HTTPTransport
 import MVCC
 import NIOCore
 import ReplicaCore

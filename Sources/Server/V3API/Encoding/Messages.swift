@@ -1,6 +1,4 @@
 import APICommon
-import EtcdProto
-import FoundationEssentials
 import NIOCore
 import SwiftProtobuf
 

@@ -1,4 +1,3 @@
-import APICommon
 import Fairness
 import HTTPTransport
 import NIOCore

@@ -1,4 +1,3 @@
-import APICommon
 import HTTPTransport
 import NIOCore
 import NIOWebSocket

@@ -1,5 +1,4 @@
 import APICommon
-import Auth
 import Background
 import DequeModule
 import EtcdProto

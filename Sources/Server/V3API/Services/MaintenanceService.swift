@@ -1,6 +1,5 @@
 import APICommon
 import EtcdProto
-import MVCC
 import NIOCore
 import ReplicaCore
 

@@ -1,7 +1,6 @@
 import HistoryStore
 import Raft
 import RaftLog
-import ReplicaCore
 import StorageFiles
 import Synchronization
 
