@@ -476,7 +476,6 @@ final class ApplyWorker: @unchecked Sendable {
         if let unneeded = stateMachine.completeFlush(removedHash: removedHash) { flushWorker.submit(.free(unneeded)) }
         if let unneeded = stateMachine.dropCachesAfterBurst() { flushWorker.submit(.free(unneeded)) }
     }
-
 }
 
 extension GetResult {

@@ -15,9 +15,13 @@ final class LogFetcher: @unchecked Sendable {
     }
 
     private let inbox = Inbox<Item>()
+    private let log: String
     private let environment: WorkerEnvironment
 
-    init(_ environment: WorkerEnvironment) { self.environment = environment }
+    init(_ environment: WorkerEnvironment) {
+        log = environment.directory.log
+        self.environment = environment
+    }
 
     // MARK: On the loop
 
@@ -38,7 +42,7 @@ final class LogFetcher: @unchecked Sendable {
                 case .read(let message):
                     var payloads: [EntryPayload]?
                     do throws(StorageError) {
-                        if reader == nil { reader = try LogReader(environment.directory.log) }
+                        if reader == nil { reader = try LogReader(log) }
                         if let reader { payloads = try read(message, reader) }
                     } catch {
                         // Errors other than corruption are transient: the leader will probe the peer's position again.

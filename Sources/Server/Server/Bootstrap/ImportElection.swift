@@ -245,7 +245,6 @@ struct ImportElection {
         let details = ([peer?.name ?? ""] + (peer?.peerURLs ?? [])).filter { !$0.isEmpty }.joined(separator: " at ")
         return "member \(MemberID(id)) (\(details))"
     }
-
 }
 
 /// Fetches the votes of the other members in rounds.

@@ -10,7 +10,6 @@ package struct GatewayOptions: Equatable, Sendable {
     package var isInsecureDiscoveryAllowed = false
     /// The CA that must have signed the certificates of endpoints found in DNS; empty for the system's CAs.
     package var trustedCAFile = ""
-
 }
 
 /// The result of parsing the gateway's command line: run, or print a text and exit.
@@ -87,7 +86,6 @@ enum GatewayLaunch: Equatable {
 
     private static let flags =
         valueFlags.map { Flag($0, kind: .string(), usage: "") } + [Flag("insecure-discovery", kind: .bool, usage: ""), Flag.help]
-
 }
 
 extension GatewayOptions {

@@ -2,7 +2,7 @@ import ClientAPI
 import HTTPTransport
 import NIOCore
 
-/// An HTTP handler that has no state of its own.
+/// An HTTP handler that is given as a closure.
 final class PortHandler: HTTPResponder {
     private let serve: (HTTPRequest, HTTPExchange) -> Void
 

@@ -187,7 +187,7 @@ final class Concurrency {
         }
     }
 
-    /// Reports the current revision if the key still exists as it was created. While a call waits, its lease may
+    /// Reports the claim and the current revision if the key still exists as it was created. While a call waits, its lease may
     /// expire, and another call may create the key again at the end of the queue.
     func confirmOwnership(
         of claim: Claim, otherwise lost: V3Error, _ caller: V3Caller, _ body: @escaping Completion<(Claim, Int64)>
