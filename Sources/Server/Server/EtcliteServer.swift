@@ -1,9 +1,6 @@
 import Background
-import Codec
 import Glibc
 import Logging
-import NIOCore
-import NIOPosix
 import ReplicaRuntime
 import StorageFiles
 
@@ -43,9 +40,7 @@ package enum EtcliteServer {
             Signals.terminateBySignal(signal)
         }
     }
-}
 
-extension EtcliteServer {
     private static func reloadConfiguration(_ arguments: [String], _ environment: [String: String]) -> ServerConfiguration? {
         do throws(StartupError) {
             return try currentConfiguration(arguments: arguments, environment: environment)

@@ -1,6 +1,5 @@
 import DequeModule
 import NIOCore
-import ReplicaRuntime
 
 /// The MVCC history that automatic compaction retains (`--auto-compaction-mode`, `--auto-compaction-retention`).
 package enum CompactionRetention: Equatable, Sendable {
@@ -41,10 +40,9 @@ package final class AutoCompaction {
 
     package func start() {
         if retention == .all { return }
-        let compaction = NIOLoopBound(self, eventLoop: context.loop)
-        context.loop.scheduleTask(in: interval) {
-            compaction.value.compactIfDue()
-            compaction.value.start()
+        context.loop.assumeIsolated().scheduleTask(in: interval) { [self] in
+            compactIfDue()
+            start()
         }
     }
 

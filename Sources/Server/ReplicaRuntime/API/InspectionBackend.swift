@@ -1,6 +1,5 @@
 import History
 import HistoryStore
-import ReplicaCore
 import StateStore
 import StateTransfer
 import StorageFiles
@@ -13,14 +12,6 @@ package protocol InspectionBackend: AnyObject {
     func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)?
 
     var archiverStatus: ArchiverStatus { get }
-}
-
-extension ReplicaThreads {
-    func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
-        let job = InspectionWorker.Job(cancellation: CancellationToken(), run: work)
-        inspector.submit(job, through: applyWorker)
-        return { [cancellation = job.cancellation] in cancellation.cancel() }
-    }
 }
 
 /// A member's files, as one query sees them. Confined to the thread of that query.

@@ -1,7 +1,6 @@
 import Auth
 import Background
 import Codec
-import MVCC
 import NIOCore
 import Raft
 import ReplicaCore
@@ -28,12 +27,6 @@ final class WorkerQueues: LogQueue, StateQueue {
         self.loop = loop
         self.files = files
         self.requestTimeout = requestTimeout
-    }
-
-    var compactedRows: UInt64 { threads?.flushWorker.compactionReport.deletedRows ?? 0 }
-
-    var pinnedWALBytes: (log: Int, tree: Int) {
-        (threads?.log.readerGuard.pinnedBytes ?? 0, threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
     }
 
     /// Lets the threads finish their work, joins them and unlocks the directory. `done` is called on the loop.

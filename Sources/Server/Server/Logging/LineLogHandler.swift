@@ -34,7 +34,6 @@ package enum LogFormat: String, Sendable {
 /// Formats log events as lines and passes them to the writers. Logging never blocks; see `LineWriter`.
 package struct LineLogHandler: LogHandler {
     package var metadata: Logger.Metadata = [:]
-    package var metadataProvider: Logger.MetadataProvider?
     /// The package name etcd would show: `embed`, `etcdserver/membership`.
     private let label: String
     private let format: LogFormat
@@ -62,9 +61,7 @@ package struct LineLogHandler: LogHandler {
     }
 
     package func log(event: LogEvent) {
-        var all = metadata
-        if let provided = metadataProvider?.get() { all.merge(provided) { _, new in new } }
-        if let given = event.metadata { all.merge(given) { _, new in new } }
+        let all = metadata.merging(event.metadata ?? [:]) { _, new in new }
         for entry in entries(event.message.description, all) {
             let line = format.bytes(level: event.level, label: label, entry, caller: "\(event.file):\(event.line)")
             for writer in writers { writer.write(line, isLast: event.level == .critical) }
@@ -84,15 +81,31 @@ package struct LineLogHandler: LogHandler {
     }
 }
 
-extension ServerConfiguration.LogLevel {
-    /// swift-log has nothing above critical.
-    package var loggerLevel: Logger.Level {
-        switch self {
-        case .debug: .debug
-        case .info: .info
-        case .warn: .warning
-        case .error: .error
-        case .dpanic, .panic, .fatal: .critical
-        }
+/// An event that has one form in the structured log formats and another in the text format.
+struct StructuredEvent: Sendable, CustomStringConvertible {
+    static let metadataKey = "structured"
+
+    let entry: ZapEntry
+    /// The lines in the text format.
+    let textLines: [String]
+
+    var description: String { entry.description }
+}
+
+extension Logger {
+    /// Logs an event in the form of etcd 3.5.
+    ///
+    /// - Parameters:
+    ///   - classic: The wording of etcd 3.4, which replaces `entry` in the text format.
+    ///   - isAwaited: Scripts search the log for both wordings, so the text format has both.
+    func log(
+        _ level: Level, _ entry: ZapEntry, classic: String? = nil, isAwaited: Bool = false, file: String = #fileID,
+        line: UInt = #line
+    ) {
+        let textLines = classic.map { isAwaited ? [$0, entry.description] : [$0] } ?? [entry.description]
+        let event = StructuredEvent(entry: entry, textLines: textLines)
+        log(
+            level: level, "\(entry.message)", metadata: [StructuredEvent.metadataKey: .stringConvertible(event)], file: file,
+            line: line)
     }
 }

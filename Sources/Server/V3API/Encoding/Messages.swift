@@ -1,6 +1,4 @@
 import APICommon
-import EtcdProto
-import FoundationEssentials
 import NIOCore
 import SwiftProtobuf
 
@@ -21,5 +19,15 @@ extension SwiftProtobuf.Message {
         var buffer = ByteBuffer(header: header)
         buffer.writeImmutableBuffer(encoded)
         return buffer
+    }
+}
+
+extension ByteBuffer {
+    /// The last value of an integer field of this protobuf message; 0 if it has none.
+    func integerField(_ number: UInt64) throws(V3Error) -> Int64 {
+        var last: Int64 = 0
+        var reader = ProtobufReader(self)
+        while let (field, value) = try reader.next() { if field == number { last = value.signed } }
+        return last
     }
 }

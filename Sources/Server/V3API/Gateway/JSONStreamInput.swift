@@ -1,4 +1,3 @@
-import APICommon
 import Fairness
 import HTTPTransport
 import NIOCore
@@ -108,10 +107,9 @@ final class JSONStreamInput {
     /// Uses a delay, because the event loop runs all immediate tasks before it polls its sockets.
     private func scheduleFeed() {
         isFeedScheduled = true
-        let input = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        exchange.eventLoop.scheduleTask(in: .milliseconds(1)) {
-            input.value.isFeedScheduled = false
-            input.value.feed()
+        exchange.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
+            isFeedScheduled = false
+            feed()
         }
     }
 }
