@@ -40,7 +40,8 @@ struct JSONTranscoder: Sendable {
     }
 
     /// Unknown fields are ignored, as in etcd, but an unknown enum value is rejected: dropping a compare's target would change
-    /// its meaning. SwiftProtobuf distinguishes the two only in strict mode, so that is tried first.
+    /// its meaning. SwiftProtobuf distinguishes the two only in strict mode, so that is tried first. After an unknown field,
+    /// the value is dropped, as Debian's etcd 3.5 drops it.
     private static func read<Request: SwiftProtobuf.Message>(_: Request.Type, _ text: [UInt8]) throws -> Request {
         let request: Request
         do {

@@ -55,6 +55,7 @@ final class ElectionService {
 
     func resign(_ request: V3electionpb_ResignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         guard request.hasLeader else { return completion(.failure(Self.leaderMissing)) }
+        if request.leader.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
         concurrency.delete(Array(request.leader.key), createdAt: request.leader.rev, caller) { [context] result in
             completion(result.map { ByteBuffer(header: context.header($0)) })
         }
