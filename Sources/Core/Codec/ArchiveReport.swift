@@ -31,13 +31,13 @@ package struct ArchiveReport: Equatable, Sendable {
 
     func encode(into writer: inout ByteWriter) {
         writer.write(destination)
-        writer.write(UInt8(isAvailable ? 1 : 0))
+        writer.write(isAvailable)
         writer.write(UInt8(receipts.count))
         for receipt in receipts { for word in [UInt64(receipt.timeline), receipt.start, receipt.end] { writer.write(word) } }
     }
 
     static func decode(from reader: inout ByteReader) -> ArchiveReport? {
-        guard let destination = reader.readWord(), let available = reader.readByte(), available <= 1,
+        guard let destination = reader.readWord(), let isAvailable = reader.readBool(),
             let count = reader.readByte(), Int(count) <= maxReceipts
         else { return nil }
         var receipts: [Receipt] = []
@@ -47,6 +47,6 @@ package struct ArchiveReport: Equatable, Sendable {
             else { return nil }
             receipts.append(Receipt(timeline: timeline, start: start, end: end))
         }
-        return ArchiveReport(destination: destination, isAvailable: available == 1, receipts: receipts)
+        return ArchiveReport(destination: destination, isAvailable: isAvailable, receipts: receipts)
     }
 }

@@ -13,6 +13,8 @@ package struct ByteWriter: Sendable {
 
     package mutating func write(_ byte: UInt8) { bytes.append(byte) }
 
+    mutating func write(_ flag: Bool) { bytes.append(flag ? 1 : 0) }
+
     /// Writes an LEB128 varint: seven bits per byte, least significant first, with the high bit set on all but the last byte.
     package mutating func writeVarint(_ value: UInt64) {
         var rest = value
@@ -57,6 +59,9 @@ package struct ByteReader: Sendable {
         defer { position += 1 }
         return bytes[position]
     }
+
+    /// Returns nil for a byte other than 0 and 1.
+    mutating func readBool() -> Bool? { readByte().flatMap { $0 <= 1 ? $0 == 1 : nil } }
 
     package mutating func readVarint() -> UInt64? {
         var value: UInt64 = 0

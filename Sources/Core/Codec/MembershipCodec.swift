@@ -18,42 +18,27 @@ package enum MembershipCodec {
     }
 
     package static func encode(_ change: MembershipChange, time: Int64, request: UInt64) -> EntryPayload {
-        let operation: Operation
-        var id: MemberID = .none
-        var lines: [String] = []
+        func payload(_ operation: Operation, _ id: MemberID, _ lines: [String]) -> EntryPayload {
+            EntryPayload(
+                kind: .membership, version: version, operation: operation.rawValue,
+                path: id == .none && operation != .alarm ? [] : Array("/\(id)".utf8),
+                value: Array(lines.joined(separator: "\n").utf8), time: time, request: request)
+        }
         switch change {
         case .add(let member):
-            operation = .add
-            id = member.id
-            if !member.name.isEmpty { lines.append("name \(oneLine(member.name))") }
+            var lines = member.name.isEmpty ? [] : ["name \(oneLine(member.name))"]
             lines += member.peerURLs.map { "peer \($0)" } + member.clientURLs.map { "client \($0)" }
             if member.isLearner { lines.append("learner") }
-        case .remove(let member):
-            operation = .remove
-            id = member
-        case .update(let member, let peerURLs):
-            operation = .update
-            id = member
-            lines = peerURLs.map { "peer \($0)" }
-        case .publish(let member, let name, let clientURLs):
-            operation = .publish
-            id = member
-            lines = ["name \(oneLine(name))"] + clientURLs.map { "client \($0)" }
-        case .clusterVersion(let version):
-            operation = .clusterVersion
-            lines = ["version \(version)"]
-        case .format(let format):
-            operation = .format
-            lines = ["version \(format)"]
-        case .alarm(let member, let alarm, let isRaised):
-            operation = .alarm
-            id = member
-            lines = ["\(isRaised ? "raise" : "clear") \(alarm.rawValue)"]
+            return payload(.add, member.id, lines)
+        case .remove(let id): return payload(.remove, id, [])
+        case .update(let id, let peerURLs): return payload(.update, id, peerURLs.map { "peer \($0)" })
+        case .publish(let id, let name, let clientURLs):
+            return payload(.publish, id, ["name \(oneLine(name))"] + clientURLs.map { "client \($0)" })
+        case .clusterVersion(let version): return payload(.clusterVersion, .none, ["version \(version)"])
+        case .format(let format): return payload(.format, .none, ["version \(format)"])
+        case .alarm(let id, let alarm, let isRaised):
+            return payload(.alarm, id, ["\(isRaised ? "raise" : "clear") \(alarm.rawValue)"])
         }
-        return EntryPayload(
-            kind: .membership, version: version, operation: operation.rawValue,
-            path: id == .none && operation != .alarm ? [] : Array("/\(id)".utf8),
-            value: Array(lines.joined(separator: "\n").utf8), time: time, request: request)
     }
 
     /// The `options` of a change that the leader has rejected. It goes through the log only to produce a response, and changes
@@ -120,10 +105,7 @@ package enum MembershipCodec {
 extension EntryPayload {
     /// The Raft configuration change that takes effect when the entry is appended. Nil for almost all entries.
     package var configurationChange: ConfigurationChange? {
-        guard kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(self), let change = MembershipCodec.decode(self)
-        else {
-            return nil
-        }
-        return MembershipRules.configurationChange(of: change)
+        guard kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(self) else { return nil }
+        return MembershipCodec.decode(self).flatMap(MembershipRules.configurationChange)
     }
 }

@@ -32,7 +32,7 @@ struct OperationWriter {
 
     mutating func write(_ request: DeleteRequest) {
         write(request.range)
-        writer.write(UInt8(request.wantsPrevious ? 1 : 0))
+        writer.write(request.wantsPrevious)
     }
 
     mutating func write(_ request: RangeRequest) {
@@ -135,7 +135,7 @@ struct OperationReader {
     var isAtEnd: Bool { reader.isAtEnd }
 
     mutating func readRest(of request: PutRequest) -> PutRequest? {
-        guard let flags = PutFlags(known: reader.readByte()) else { return nil }
+        guard let flags = reader.readByte().map(PutFlags.init(rawValue:)), flags.isSubset(of: .all) else { return nil }
         var request = request
         request.wantsPrevious = flags.contains(.wantsPrevious)
         request.keepsValue = flags.contains(.keepsValue)
@@ -148,14 +148,15 @@ struct OperationReader {
     }
 
     mutating func readDelete() -> DeleteRequest? {
-        guard let range = readKeyRange(), let flags = reader.readByte(), flags <= 1 else { return nil }
+        guard let range = readKeyRange(), let wantsPrevious = reader.readBool() else { return nil }
         var request = DeleteRequest(range)
-        request.wantsPrevious = flags == 1
+        request.wantsPrevious = wantsPrevious
         return request
     }
 
     mutating func readRange() -> RangeRequest? {
-        guard let range = readKeyRange(), let flags = RangeFlags(known: reader.readByte()) else { return nil }
+        guard let range = readKeyRange(), let flags = reader.readByte().map(RangeFlags.init(rawValue:)), flags.isSubset(of: .all)
+        else { return nil }
         var request = RangeRequest(range)
         request.isKeysOnly = flags.contains(.keysOnly)
         request.isCountOnly = flags.contains(.countOnly)
@@ -273,6 +274,7 @@ private struct PutFlags: OptionSet {
     static let keepsValue = PutFlags(rawValue: 2)
     static let keepsLease = PutFlags(rawValue: 4)
     static let lease = PutFlags(rawValue: 8)
+    static let all = PutFlags(rawValue: 15)
 
     init(rawValue: UInt8) { self.rawValue = rawValue }
 
@@ -282,11 +284,6 @@ private struct PutFlags: OptionSet {
         if request.keepsValue { insert(.keepsValue) }
         if request.keepsLease { insert(.keepsLease) }
         if request.lease != 0 { insert(.lease) }
-    }
-
-    init?(known raw: UInt8?) {
-        guard let raw, raw < 16 else { return nil }
-        rawValue = raw
     }
 }
 
@@ -299,6 +296,7 @@ private struct RangeFlags: OptionSet {
     static let revision = RangeFlags(rawValue: 8)
     static let order = RangeFlags(rawValue: 16)
     static let bounds = RangeFlags(rawValue: 32)
+    static let all = RangeFlags(rawValue: 63)
 
     init(rawValue: UInt8) { self.rawValue = rawValue }
 
@@ -312,10 +310,5 @@ private struct RangeFlags: OptionSet {
         if request.minModified != 0 || request.maxModified != 0 || request.minCreated != 0 || request.maxCreated != 0 {
             insert(.bounds)
         }
-    }
-
-    init?(known raw: UInt8?) {
-        guard let raw, raw < 64 else { return nil }
-        rawValue = raw
     }
 }

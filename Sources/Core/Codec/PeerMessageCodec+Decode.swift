@@ -24,12 +24,10 @@ extension PeerMessageCodec {
         case .forward:
             guard let number = reader.readVarint(), let payloads = readPayloads(from: &reader) else { return nil }
             return .forward(from: from, to: to, term: term, number: number, payloads: payloads)
-        case .forwarded:
-            guard let number = reader.readVarint() else { return nil }
-            return .forwarded(from: from, to: to, term: term, number: number)
+        case .forwarded: return reader.readVarint().map { .forwarded(from: from, to: to, term: term, number: $0) }
         case .denied: return reader.readWord().map { .denied(from: from, to: to, term: term, request: $0) }
         case .leaseRequest:
-            guard let number = reader.readWord(), let lease = reader.readWord(), let renews = readBool(from: &reader) else {
+            guard let number = reader.readWord(), let lease = reader.readWord(), let renews = reader.readBool() else {
                 return nil
             }
             return .leaseRequest(from: from, to: to, term: term, number: number, lease: Int64(bitPattern: lease), renews: renews)
@@ -58,11 +56,11 @@ extension PeerMessageCodec {
     private static func readBody(of kind: Kind, from reader: inout ByteReader) -> Message.Body? {
         switch kind {
         case .preVote: return readPosition(from: &reader).map { .preVote(last: $0) }
-        case .preVoteReply: return readBool(from: &reader).map { .preVoteReply(granted: $0) }
+        case .preVoteReply: return reader.readBool().map { .preVoteReply(granted: $0) }
         case .vote:
-            guard let last = readPosition(from: &reader), let isTransfer = readBool(from: &reader) else { return nil }
+            guard let last = readPosition(from: &reader), let isTransfer = reader.readBool() else { return nil }
             return .vote(last: last, isTransfer: isTransfer)
-        case .voteReply: return readBool(from: &reader).map { .voteReply(granted: $0) }
+        case .voteReply: return reader.readBool().map { .voteReply(granted: $0) }
         case .appendAccepted: return reader.readVarint().map { .appendAccepted(matched: Index($0)) }
         case .appendRejected:
             guard let previous = reader.readVarint(), let hint = readPosition(from: &reader) else { return nil }
@@ -73,13 +71,12 @@ extension PeerMessageCodec {
         case .heartbeatReply: return reader.readVarint().map { .heartbeatReply(round: $0) }
         case .readIndex: return reader.readWord().map { .readIndex(context: $0) }
         case .readIndexReply:
-            guard let context = reader.readWord(), let hasIndex = readBool(from: &reader) else { return nil }
+            guard let context = reader.readWord(), let hasIndex = reader.readBool() else { return nil }
             guard hasIndex else { return .readIndexReply(context: context, index: nil) }
             return reader.readVarint().map { .readIndexReply(context: context, index: Index($0)) }
         case .timeoutNow: return .timeoutNow
-        case .stateReport, .health: return nil
         case .snapshotInstalled: return readPosition(from: &reader).map { .snapshotInstalled($0) }
-        case .append, .forward, .forwarded, .denied, .leaseRequest, .leaseResponse: return nil
+        case .append, .forward, .forwarded, .denied, .leaseRequest, .leaseResponse, .stateReport, .health: return nil
         }
     }
 
@@ -131,24 +128,14 @@ extension PeerMessageCodec {
         return LogPosition(index: Index(index), term: Term(term))
     }
 
-    private static func readBool(from reader: inout ByteReader) -> Bool? {
-        switch reader.readByte() {
-        case 0: false
-        case 1: true
-        default: nil
-        }
-    }
-
     /// The result is wrapped in a tuple to distinguish "no change" from a decoding failure.
     private static func readChange(from reader: inout ByteReader) -> (value: ConfigurationChange?, Void)? {
-        guard let change = reader.readByte().flatMap({ Change(rawValue: $0) }) else { return nil }
-        if change == .none { return (nil, ()) }
-        guard let member = reader.readWord().map({ MemberID($0) }) else { return nil }
-        switch change {
-        case .none: return (nil, ())
-        case .addVoter: return (.addVoter(member), ())
-        case .addLearner: return (.addLearner(member), ())
-        case .remove: return (.remove(member), ())
+        switch reader.readByte().flatMap(Change.init(rawValue:)) {
+        case .none?: (nil, ())
+        case .addVoter?: reader.readWord().map { (.addVoter(MemberID($0)), ()) }
+        case .addLearner?: reader.readWord().map { (.addLearner(MemberID($0)), ()) }
+        case .remove?: reader.readWord().map { (.remove(MemberID($0)), ()) }
+        case nil: nil
         }
     }
 }

@@ -77,37 +77,30 @@ package enum PeerMessageCodec {
         switch message {
         case .raft(let message, let payloads): encode(message, payloads, into: &writer)
         case .stateReport(let from, let to, let report):
-            begin(.stateReport, from: from, to: to, into: &writer)
             // Every message has a term; a report does not depend on one.
-            writer.writeVarint(0)
+            begin(.stateReport, from: from, to: to, term: 0, into: &writer)
             StateReportCodec.encode(report, into: &writer)
         case .health(let from, let to, let report):
-            begin(.health, from: from, to: to, into: &writer)
-            writer.writeVarint(0)
+            begin(.health, from: from, to: to, term: 0, into: &writer)
             report.write(to: &writer)
         case .forward(let from, let to, let term, let number, let payloads):
-            begin(.forward, from: from, to: to, into: &writer)
-            writer.writeVarint(term.value)
+            begin(.forward, from: from, to: to, term: term, into: &writer)
             writer.writeVarint(number)
             writer.writeVarint(UInt64(payloads.count))
             for payload in payloads { EntryPayloadCodec.encode(payload, into: &writer) }
         case .forwarded(let from, let to, let term, let number):
-            begin(.forwarded, from: from, to: to, into: &writer)
-            writer.writeVarint(term.value)
+            begin(.forwarded, from: from, to: to, term: term, into: &writer)
             writer.writeVarint(number)
         case .denied(let from, let to, let term, let request):
-            begin(.denied, from: from, to: to, into: &writer)
-            writer.writeVarint(term.value)
+            begin(.denied, from: from, to: to, term: term, into: &writer)
             writer.write(request)
         case .leaseRequest(let from, let to, let term, let number, let lease, let renews):
-            begin(.leaseRequest, from: from, to: to, into: &writer)
-            writer.writeVarint(term.value)
+            begin(.leaseRequest, from: from, to: to, term: term, into: &writer)
             writer.write(number)
             writer.write(UInt64(bitPattern: lease))
-            writer.write(renews ? 1 : 0 as UInt8)
+            writer.write(renews)
         case .leaseResponse(let from, let to, let term, let number, let result):
-            begin(.leaseResponse, from: from, to: to, into: &writer)
-            writer.writeVarint(term.value)
+            begin(.leaseResponse, from: from, to: to, term: term, into: &writer)
             writer.write(number)
             let (kind, granted, remaining): (UInt8, Int64, Int64) =
                 switch result {
@@ -121,17 +114,17 @@ package enum PeerMessageCodec {
         }
     }
 
-    private static func begin(_ kind: Kind, from: MemberID, to: MemberID, into writer: inout ByteWriter) {
+    private static func begin(_ kind: Kind, from: MemberID, to: MemberID, term: Term, into writer: inout ByteWriter) {
         writer.write(version)
         writer.write(kind.rawValue)
         writer.write(from.value)
         writer.write(to.value)
+        writer.writeVarint(term.value)
     }
 
     private static func encode(_ message: Message, _ payloads: [EntryPayload], into writer: inout ByteWriter) {
         func begin(_ kind: Kind) {
-            Self.begin(kind, from: message.from, to: message.to, into: &writer)
-            writer.writeVarint(message.term.value)
+            Self.begin(kind, from: message.from, to: message.to, term: message.term, into: &writer)
         }
         switch message.body {
         case .preVote(let last):
@@ -139,14 +132,14 @@ package enum PeerMessageCodec {
             write(last, into: &writer)
         case .preVoteReply(let granted):
             begin(.preVoteReply)
-            write(granted, into: &writer)
+            writer.write(granted)
         case .vote(let last, let isTransfer):
             begin(.vote)
             write(last, into: &writer)
-            write(isTransfer, into: &writer)
+            writer.write(isTransfer)
         case .voteReply(let granted):
             begin(.voteReply)
-            write(granted, into: &writer)
+            writer.write(granted)
         case .append(let previous, let entries, let commit):
             begin(.append)
             write(previous, into: &writer)
@@ -172,7 +165,7 @@ package enum PeerMessageCodec {
         case .readIndexReply(let context, let index):
             begin(.readIndexReply)
             writer.write(context)
-            write(index != nil, into: &writer)
+            writer.write(index != nil)
             if let index { writer.writeVarint(index.value) }
         case .timeoutNow: begin(.timeoutNow)
         case .snapshotInstalled(let position):
@@ -180,8 +173,6 @@ package enum PeerMessageCodec {
             write(position, into: &writer)
         }
     }
-
-    private static func write(_ flag: Bool, into writer: inout ByteWriter) { writer.write(flag ? UInt8(1) : 0) }
 
     private static func write(_ position: LogPosition, into writer: inout ByteWriter) {
         writer.writeVarint(position.index.value)

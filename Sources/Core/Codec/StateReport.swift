@@ -85,7 +85,7 @@ enum StateReportCodec {
     static func encode(_ report: StateReport, into writer: inout ByteWriter) {
         writer.write(report.status.rawValue)
         writer.write(UInt8(report.digests.count))
-        writer.write(UInt8(report.isChecked ? 1 : 0))
+        writer.write(report.isChecked)
         writer.write(report.incarnation)
         for digest in report.digests {
             let words: [UInt64] = [
@@ -101,8 +101,7 @@ enum StateReportCodec {
 
     static func decode(from reader: inout ByteReader) -> StateReport? {
         guard let status = reader.readByte().flatMap({ StateStatus(rawValue: $0) }), let count = reader.readByte(),
-            Int(count) <= StateReport.maxDigests, let checked = reader.readByte(), checked <= 1,
-            let incarnation = reader.readWord()
+            Int(count) <= StateReport.maxDigests, let isChecked = reader.readBool(), let incarnation = reader.readWord()
         else { return nil }
         var digests: [StateDigest] = []
         for _ in 0..<count {
@@ -118,6 +117,6 @@ enum StateReportCodec {
         let archives = (0..<destinations).compactMap { _ in ArchiveReport.decode(from: &reader) }
         guard archives.count == Int(destinations) else { return nil }
         return StateReport(
-            status: status, digests: digests, isChecked: checked == 1, incarnation: incarnation, archives: archives)
+            status: status, digests: digests, isChecked: isChecked, incarnation: incarnation, archives: archives)
     }
 }

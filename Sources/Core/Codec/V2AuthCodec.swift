@@ -87,36 +87,31 @@ package enum V2AuthCodec {
         guard let entry = AuthPayload<Operation>(payload, kind: .v2Auth, version: version, keywords: Keyword.all) else {
             return nil
         }
-        let (operation, parsed) = (entry.operation, entry.lines)
-        switch operation {
+        let parsed = entry.lines
+        let user = entry.user == [] ? nil : entry.user
+        let role = entry.role == [] ? nil : entry.role
+        let password = parsed[Keyword.password]
+        switch entry.operation {
         case .enable: return .enable
         case .disable: return .disable
-        case .createUser, .setUser, .updateUser, .deleteUser:
-            guard let name = entry.user, !name.isEmpty else { return nil }
-            switch operation {
-            case .createUser:
-                return .createUser(
-                    User(name: name, password: parsed[Keyword.password] ?? [], roles: parsed.list(Keyword.roles, Keyword.role)))
-            case .setUser: return .setUser(name: name, password: parsed[Keyword.password])
-            case .updateUser:
-                return .updateUser(
-                    name: name, password: parsed[Keyword.password], grant: parsed.all(Keyword.grantRole),
-                    revoke: parsed.all(Keyword.revokeRole))
-            default: return .deleteUser(name)
-            }
-        case .createRole, .updateRole, .deleteRole:
-            guard let name = entry.role, !name.isEmpty else { return nil }
-            switch operation {
-            case .createRole:
-                let permissions = Permissions(
-                    read: parsed.list(Keyword.reads, Keyword.read), write: parsed.list(Keyword.writes, Keyword.write))
-                return .createRole(Role(name: name, permissions: permissions))
-            case .updateRole:
-                return .updateRole(
-                    name: name, grant: parsed.permissions(Keyword.grant, Keyword.grantRead, Keyword.grantWrite),
-                    revoke: parsed.permissions(Keyword.revoke, Keyword.revokeRead, Keyword.revokeWrite))
-            default: return .deleteRole(name)
-            }
+        case .createUser:
+            let roles = parsed.list(Keyword.roles, Keyword.role)
+            return user.map { .createUser(User(name: $0, password: password ?? [], roles: roles)) }
+        case .setUser: return user.map { .setUser(name: $0, password: password) }
+        case .updateUser:
+            let grant = parsed.all(Keyword.grantRole)
+            let revoke = parsed.all(Keyword.revokeRole)
+            return user.map { .updateUser(name: $0, password: password, grant: grant, revoke: revoke) }
+        case .deleteUser: return user.map { .deleteUser($0) }
+        case .createRole:
+            let read = parsed.list(Keyword.reads, Keyword.read)
+            let write = parsed.list(Keyword.writes, Keyword.write)
+            return role.map { .createRole(Role(name: $0, permissions: Permissions(read: read, write: write))) }
+        case .updateRole:
+            let grant = parsed.permissions(Keyword.grant, Keyword.grantRead, Keyword.grantWrite)
+            let revoke = parsed.permissions(Keyword.revoke, Keyword.revokeRead, Keyword.revokeWrite)
+            return role.map { .updateRole(name: $0, grant: grant, revoke: revoke) }
+        case .deleteRole: return role.map { .deleteRole($0) }
         }
     }
 }

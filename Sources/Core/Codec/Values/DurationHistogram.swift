@@ -33,12 +33,11 @@ package struct DurationHistogram: Equatable, Sendable {
     package static let grpcCall = DurationHistogram(
         bounds: [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000].map { $0 * 1_000_000 })
 
-    /// - Parameter times: The number of observations of this duration.
-    package mutating func record(nanoseconds: UInt64, times: UInt64 = 1) {
+    package mutating func record(nanoseconds: UInt64) {
         var bucket = 0
         while bucket < bounds.count, nanoseconds > bounds[bucket] { bucket += 1 }
-        counts[bucket] &+= times
-        sumNanoseconds &+= nanoseconds &* times
+        counts[bucket] &+= 1
+        sumNanoseconds &+= nanoseconds
     }
 
     /// Adds the observations of a histogram with the same buckets.
