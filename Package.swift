@@ -69,7 +69,7 @@ let targets: [Target] = [
     // Deterministic state machines and codecs, without I/O.
     module("Core/Fairness", [deque]),
     module("Core/Raft", [algorithms, deque]),
-    module("Core/V2Store", [algorithms]),
+    module("Core/V2Store", ["MVCC", algorithms]),
     module("Core/MVCC", [algorithms]),
     module("Core/History", ["MVCC"]),
     module("Core/Auth", ["MVCC", algorithms]),

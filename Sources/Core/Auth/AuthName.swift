@@ -13,12 +13,7 @@ package enum BuiltIn {
 
 extension Array where Element == AuthName {
     /// Returns the names sorted lexicographically and without duplicates.
-    func sortedUnique() -> [AuthName] {
-        var sorted: [AuthName] = []
-        sorted.reserveCapacity(count)
-        for name in self.sorted(by: { $0.lexicographicallyPrecedes($1) }) where sorted.last != name { sorted.append(name) }
-        return sorted
-    }
+    func sortedUnique() -> [AuthName] { Set(self).sorted { $0.lexicographicallyPrecedes($1) } }
 }
 
 extension Array {

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// A map from lease IDs to values, ordered by ID: a sorted array in chunks.
 ///
 /// With a million leases a `Dictionary` takes twice the memory, is slow to fill, and stalls its thread whenever it grows. Here
@@ -43,20 +45,10 @@ package struct LeaseMap<Value: Sendable>: Sendable {
     @inlinable func position(of id: Int64) -> (chunk: Int, offset: Int, isFound: Bool) {
         guard let last = chunks.indices.last else { return (0, 0, false) }
         if chunks[last][chunks[last].count - 1].id < id { return (last, chunks[last].count, false) }
-        let chunk = Self.firstIndex(below: starts.count) { starts[$0] > id } - 1
+        let chunk = starts.partitioningIndex { $0 > id } - 1
         let elements = chunks[chunk]
-        let offset = Self.firstIndex(below: elements.count) { elements[$0].id >= id }
+        let offset = elements.partitioningIndex { $0.id >= id }
         return (chunk, offset, offset < elements.count && elements[offset].id == id)
-    }
-
-    /// A binary search for the first index that satisfies `isAtOrAfter`; `count` if none does.
-    @inlinable static func firstIndex(below count: Int, where isAtOrAfter: (Int) -> Bool) -> Int {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if isAtOrAfter(middle) { high = middle } else { low = middle + 1 }
-        }
-        return low
     }
 
     @inlinable mutating func insert(_ element: Element, _ chunk: Int, _ offset: Int) {

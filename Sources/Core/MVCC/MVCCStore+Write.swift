@@ -120,7 +120,7 @@ extension MVCCStore {
     private func previousStates(in range: KeyRange, _ changes: inout Changes) throws(Table.Failure) -> [KeyValue]? {
         guard changes.wantsRanges, !changes.allowance.isExceeded else { return nil }
         let found = try table.states(in: range, limit: changes.allowance.limit, withValues: true)
-        changes.allowance.spend(on: found)
+        for state in found { changes.allowance.spend(bytes: state.bytes) }
         return changes.allowance.isExceeded ? nil : found
     }
 
@@ -137,7 +137,7 @@ extension MVCCStore {
         try table.put(state, over: old)
         changes.events.append(MVCCEvent(state, previous: changes.wantsPrevious ? old : nil))
         guard reportsPrevious, let old else { return nil }
-        changes.allowance.spend(on: old)
+        changes.allowance.spend(bytes: old.bytes)
         return old
     }
 

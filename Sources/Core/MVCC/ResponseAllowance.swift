@@ -12,12 +12,8 @@ struct ResponseAllowance {
 
     mutating func spend(bytes: Int) { if !isExceeded { bytesLeft -= bytes } }
 
-    mutating func spend(on state: KeyValue) { spend(bytes: state.bytes) }
-
-    mutating func spend(on states: [KeyValue]) { for state in states { spend(on: state) } }
-
     mutating func markExceeded() { bytesLeft = -1 }
 
     /// A limit for a scan that is reached only when the states found exceed the allowance.
-    var limit: RangeLimit { RangeLimit(keys: max(0, bytesLeft) / KeyValue(key: []).bytes + 1, bytes: max(1, bytesLeft)) }
+    var limit: RangeLimit { RangeLimit(keys: max(0, bytesLeft) / KeyValue.overheadBytes + 1, bytes: max(1, bytesLeft)) }
 }

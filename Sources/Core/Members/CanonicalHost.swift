@@ -62,7 +62,7 @@ package enum CanonicalHost {
     /// Parses a number of up to 32 bits.
     private static func number(_ text: ArraySlice<UInt8>, isDecimal: Bool) -> UInt64? {
         var digits = text
-        var radix: UInt64 = 10
+        var radix = 10
         if digits.first == UInt8(ascii: "0"), digits.count > 1 {
             if isDecimal { return nil }
             digits = digits.dropFirst()
@@ -72,14 +72,7 @@ package enum CanonicalHost {
                 radix = 16
             }
         }
-        guard !digits.isEmpty, digits.count <= 16 else { return nil }
-        var value: UInt64 = 0
-        for byte in digits {
-            guard let digit = hexadecimal(byte), digit < radix else { return nil }
-            value = value &* radix &+ digit
-            guard value <= UInt64(UInt32.max) else { return nil }
-        }
-        return value
+        return digits.count <= 16 ? value(of: digits, radix: radix).map { UInt64($0) } : nil
     }
 
     /// Parses an IPv6 address into eight groups (RFC 4291 §2.2).
@@ -107,24 +100,16 @@ package enum CanonicalHost {
                 guard let bytes = ipv4(part, isExact: true) else { return nil }
                 groups += [UInt16(bytes[0]) << 8 | UInt16(bytes[1]), UInt16(bytes[2]) << 8 | UInt16(bytes[3])]
             } else {
-                guard (1...4).contains(part.count) else { return nil }
-                var value: UInt16 = 0
-                for byte in part {
-                    guard let digit = hexadecimal(byte) else { return nil }
-                    value = value << 4 | UInt16(digit)
-                }
-                groups.append(value)
+                guard part.count <= 4, let value = value(of: part, radix: 16) else { return nil }
+                groups.append(UInt16(value))
             }
         }
         return groups
     }
 
-    private static func hexadecimal(_ byte: UInt8) -> UInt64? {
-        switch byte {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): UInt64(byte - UInt8(ascii: "0"))
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): UInt64(byte - UInt8(ascii: "a")) + 10
-        case UInt8(ascii: "A")...UInt8(ascii: "F"): UInt64(byte - UInt8(ascii: "A")) + 10
-        default: nil
-        }
+    private static func value(of digits: ArraySlice<UInt8>, radix: Int) -> UInt32? {
+        let text = String(decoding: digits, as: UTF8.self)
+        // `UInt32.init` also accepts a sign.
+        return text.first?.isHexDigit == true ? UInt32(text, radix: radix) : nil
     }
 }

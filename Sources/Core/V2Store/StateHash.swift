@@ -8,28 +8,17 @@ package struct StateHash: Equatable, Sendable {
     package var low: UInt64
 
     /// The digest of the empty tree.
-    package init() {
-        high = 0
-        low = 0
-    }
+    package init() { self.init(high: 0, low: 0) }
 
     package init(high: UInt64, low: UInt64) {
         self.high = high
         self.low = low
     }
 
-    package mutating func add(_ path: TreePath, _ node: TreeNode) {
-        let digest = NodeMixer.digest(of: path, node)
-        high &+= digest.high
-        low &+= digest.low
-    }
+    package mutating func add(_ path: TreePath, _ node: TreeNode) { add(NodeMixer.digest(of: path, node)) }
 
     /// - Precondition: The same path and node were added.
-    package mutating func remove(_ path: TreePath, _ node: TreeNode) {
-        let digest = NodeMixer.digest(of: path, node)
-        high &-= digest.high
-        low &-= digest.low
-    }
+    package mutating func remove(_ path: TreePath, _ node: TreeNode) { subtract(NodeMixer.digest(of: path, node)) }
 
     /// Removes all the nodes that `other` covers.
     package mutating func subtract(_ other: StateHash) {

@@ -1,3 +1,5 @@
+import MVCC
+
 /// The normalized path of a node in the key tree, such as `/a/b`. The root has no bytes.
 ///
 /// Keys are bytes, not strings: as in etcd, a key that is not valid UTF-8 is kept unchanged. A path has no empty, `.` or `..`
@@ -73,27 +75,8 @@ extension TreePath {
         left.bytes.count == right.bytes.count && left.order(against: right) == 0
     }
 
-    /// Compares by bytes like `memcmp`: negative if this path sorts first, zero if the paths are equal. It compares eight bytes
-    /// at a time, because it is used to sort the write buffer and in every dictionary lookup.
-    package func order(against other: TreePath) -> Int {
-        bytes.withUnsafeBytes { one in
-            other.bytes.withUnsafeBytes { two in
-                let common = min(one.count, two.count)
-                var position = 0
-                while position + 8 <= common {
-                    let left = one.loadUnaligned(fromByteOffset: position, as: UInt64.self)
-                    let right = two.loadUnaligned(fromByteOffset: position, as: UInt64.self)
-                    if left != right { return UInt64(bigEndian: left) < UInt64(bigEndian: right) ? -1 : 1 }
-                    position += 8
-                }
-                while position < common {
-                    if one[position] != two[position] { return one[position] < two[position] ? -1 : 1 }
-                    position += 1
-                }
-                return one.count - two.count
-            }
-        }
-    }
+    /// Compares by bytes like `memcmp`: negative if this path sorts first, zero if the paths are equal.
+    package func order(against other: TreePath) -> Int { bytes.compareBytes(to: other.bytes) }
 }
 
 extension TreePath: Comparable {

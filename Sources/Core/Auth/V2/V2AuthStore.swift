@@ -7,11 +7,7 @@ package struct V2AuthStore: Equatable, Sendable {
     /// Sorted by name. The built-in root role is not included.
     package private(set) var roles: [Role]
 
-    package init() {
-        isEnabled = false
-        users = []
-        roles = []
-    }
+    package init() { self.init(isEnabled: false, users: [], roles: []) }
 
     /// Restores a stored state.
     package init(isEnabled: Bool, users: [User], roles: [Role]) {

@@ -10,14 +10,9 @@ struct MergedRanges: Equatable, Sendable {
 
         /// Returns nil for an empty range.
         init?(_ range: KeyRange) {
+            if range.isEmpty { return nil }
             start = range.start
-            switch range.end {
-            case .single: end = range.start + [0]
-            case .open: end = nil
-            case .before(let end):
-                guard range.start.compareBytes(to: end) < 0 else { return nil }
-                self.end = end
-            }
+            end = range.upperBound
         }
 
         var range: KeyRange { KeyRange(start, end.map { .before($0) } ?? .open) }

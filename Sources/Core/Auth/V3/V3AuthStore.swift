@@ -209,9 +209,5 @@ package struct V3AuthStore: Equatable, Sendable {
 }
 
 extension KeyRange {
-    fileprivate var isWithinLimits: Bool {
-        guard start.count <= AuthLimits.maxNameBytes else { return false }
-        if case .before(let end) = end { return end.count <= AuthLimits.maxNameBytes }
-        return true
-    }
+    fileprivate var isWithinLimits: Bool { max(start.count, rangeEnd.count) <= AuthLimits.maxNameBytes }
 }

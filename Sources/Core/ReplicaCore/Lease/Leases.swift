@@ -175,8 +175,7 @@ package final class Leases: ReplicaComponent {
         let (now, noOpIndex) = (timers.monotonic, raft.machine.noOpIndex)
         for offset in batch.results.indices {
             // Timers start after the entries of earlier terms, which may reset checkpoints, and before this leader's own grants.
-            let index = Index(batch.upTo.index.value - UInt64(batch.results.count - 1 - offset))
-            if index == noOpIndex { startTimers(at: now) }
+            if batch.index(ofResult: offset) == noOpIndex { startTimers(at: now) }
             guard case .mvcc(.success(let outcome), _, _) = batch.results[offset].outcome else { continue }
             switch outcome {
             case .granted(let lease, let seconds): lessor.granted(lease, seconds: seconds, at: now)

@@ -309,10 +309,7 @@ struct Lessor {
     }
 }
 
-private func saturatingSum(_ left: Int64, _ right: Int64) -> Int64 {
-    let sum = left.addingReportingOverflow(right)
-    return sum.overflow ? .max : sum.partialValue
-}
+private func saturatingSum(_ left: Int64, _ right: Int64) -> Int64 { Int64(clamping: Int128(left) + Int128(right)) }
 
 /// Zero for a negative `count`.
 private func saturatingProduct(_ count: Int64, _ unit: Int64) -> Int64 {

@@ -1,3 +1,4 @@
+import Algorithms
 import Codec
 import Raft
 
@@ -29,12 +30,5 @@ struct DigestHistory: Sendable {
         }
     }
 
-    private func firstOffset(notBelow index: Index) -> Int {
-        var (low, high) = (0, digests.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if digests[middle].position.index < index { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func firstOffset(notBelow index: Index) -> Int { digests.partitioningIndex { $0.position.index >= index } }
 }
