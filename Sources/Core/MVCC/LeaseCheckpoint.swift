@@ -15,10 +15,4 @@ package struct LeaseCheckpoint: Equatable, Sendable {
         self.clock = clock
         self.deadlines = deadlines
     }
-
-    /// Applies a change to this state. The clock never goes back.
-    package mutating func apply(_ change: LeaseCheckpoint) {
-        clock = max(clock, change.clock)
-        for (lease, deadline) in change.deadlines { deadlines[lease] = deadline == Self.reset ? nil : deadline }
-    }
 }

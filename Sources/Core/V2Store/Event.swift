@@ -52,4 +52,17 @@ package struct Event: Equatable, Sendable {
         node.expiration = node.expirationTime(ttlClockOffset: ttlClockOffset)
         previous?.expiration = previousTime
     }
+
+    /// Whether a watch with a past `waitIndex` finds the event in the history.
+    ///
+    /// Unlike a live watcher, it finds hidden keys. The removal of a directory matches every path that has the directory's path
+    /// as a string prefix, including paths that never existed, and `/d2` for `/d`. Both are quirks of etcd's history scan.
+    package func matchesSearch(path watched: TreePath, recursive: Bool) -> Bool {
+        guard isVisibleToWatchers else { return false }
+        if path == watched || recursive && path.isBelow(watched) { return true }
+        return action.isRemoval && node.isDirectory && watched.bytes.starts(with: path.bytes)
+    }
+
+    /// False for events that occupy an index in the history but reach no watcher.
+    package var isVisibleToWatchers: Bool { !isRefresh && action != .cluster }
 }

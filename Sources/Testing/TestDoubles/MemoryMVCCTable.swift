@@ -131,3 +131,11 @@ package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
         }
     }
 }
+
+extension LeaseCheckpoint {
+    /// Applies a change to this state. The clock never goes back.
+    package mutating func apply(_ change: LeaseCheckpoint) {
+        clock = max(clock, change.clock)
+        for (lease, deadline) in change.deadlines { deadlines[lease] = deadline == Self.reset ? nil : deadline }
+    }
+}

@@ -119,3 +119,70 @@ struct WatchIndexTests {
         #expect(index.watcherIDs(event(.set, "/a")) == [7])
     }
 }
+
+/// The rule that `WatchIndex` must agree with.
+extension Event {
+    /// Whether a live watcher of `path` receives the event.
+    ///
+    /// Watchers of the paths in `removedBelow` also receive it. That rule depends on the tree's contents, so it is not checked
+    /// here.
+    fileprivate func concerns(path watched: TreePath, recursive: Bool) -> Bool {
+        guard isVisibleToWatchers else { return false }
+        if path == watched { return true }
+        return recursive && path.isBelow(watched) && !hasHiddenSegment(below: watched)
+    }
+
+    private func hasHiddenSegment(below ancestor: TreePath) -> Bool {
+        let rest = path.bytes.dropFirst(ancestor.bytes.count)
+        return zip(rest, rest.dropFirst()).contains { $0 == UInt8(ascii: "/") && $1 == UInt8(ascii: "_") }
+    }
+}
+
+@Suite("v2 store: matching events to live watchers")
+struct LiveMatchingTests {
+    @Test("A watcher of the exact key always matches")
+    func watcherOfExactKeyAlwaysMatches() {
+        for path: TreePath in ["/a", "/_h", "/a/_x/y"] {
+            #expect(event(.set, path).concerns(path: path, recursive: false))
+            #expect(event(.set, path).concerns(path: path, recursive: true))
+        }
+    }
+
+    @Test("A watcher of an ancestor matches only if it is recursive")
+    func ancestorWatcherMatchesOnlyIfRecursive() {
+        #expect(event(.set, "/a/b/c").concerns(path: "/a", recursive: true))
+        #expect(event(.set, "/a/b/c").concerns(path: "/", recursive: true))
+        #expect(!event(.set, "/a/b/c").concerns(path: "/a", recursive: false))
+        #expect(!event(.set, "/a/b/c").concerns(path: "/", recursive: false))
+    }
+
+    @Test("Paths match by whole segments")
+    func pathsMatchByWholeSegments() {
+        #expect(!event(.set, "/ab").concerns(path: "/a", recursive: true))
+        #expect(!event(.set, "/a").concerns(path: "/a/b", recursive: true))
+        #expect(!event(.set, "/b").concerns(path: "/a", recursive: true))
+    }
+
+    @Test("A hidden segment below the watched key hides the event, but one in the watched key does not")
+    func hiddenSegmentBelowWatchedKeyHidesEvent() {
+        #expect(!event(.set, "/a/_x").concerns(path: "/a", recursive: true))
+        #expect(!event(.set, "/a/_x/y").concerns(path: "/a", recursive: true))
+        #expect(!event(.set, "/_x").concerns(path: "/", recursive: true))
+        #expect(!event(.set, "/a/b/_x/y").concerns(path: "/", recursive: true))
+        #expect(event(.set, "/a/_x/y").concerns(path: "/a/_x", recursive: true))
+        #expect(event(.set, "/a/b_/c_d").concerns(path: "/a", recursive: true))
+    }
+
+    @Test("A removed directory reaches watchers below it only through removedBelow")
+    func removedDirectoryDoesNotMatchDescendantsByName() {
+        #expect(!event(.delete, "/d").concerns(path: "/d/x", recursive: true))
+        #expect(!event(.expire, "/d").concerns(path: "/d2", recursive: false))
+    }
+
+    @Test("Refresh and cluster events match no watcher")
+    func refreshAndClusterEventsMatchNoWatcher() {
+        #expect(!event(.set, "/a", isRefresh: true).concerns(path: "/a", recursive: true))
+        #expect(!event(.cluster, "/a").concerns(path: "/a", recursive: true))
+        #expect(!event(.cluster, "/").concerns(path: "/", recursive: true))
+    }
+}
