@@ -1,3 +1,4 @@
+import Algorithms
 import V2Store
 
 /// An index of live watchers by path, used to find the recipients of an event.
@@ -11,18 +12,41 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
         let ticket: UInt64
     }
 
-    /// A watcher, ordered by registration.
-    private struct Ticket: Comparable, Sendable {
-        let number: UInt64
-        let id: ID
+    /// Watchers in registration order.
+    ///
+    /// Removal leaves a tombstone, and the array is compacted when more than half of it is tombstones. Thousands of watchers of one
+    /// key may end together, and a linear search or shift for each would take quadratic time.
+    private struct WatcherList: Sendable {
+        /// Invariant: ordered by ticket. `liveCount` slots, at least half of them, are live.
+        private(set) var slots: [Slot] = []
+        private var liveCount = 0
 
-        static func < (left: Self, right: Self) -> Bool { left.number < right.number }
+        var isEmpty: Bool { liveCount == 0 }
+
+        mutating func append(_ id: ID, ticket: UInt64) {
+            slots.append(Slot(ticket: ticket, id: id))
+            liveCount += 1
+        }
+
+        mutating func remove(ticket: UInt64) {
+            let index = slots.partitioningIndex { $0.ticket >= ticket }
+            guard index < slots.count, slots[index].ticket == ticket, slots[index].isLive else { return }
+            slots[index].isLive = false
+            liveCount -= 1
+            if liveCount * 2 < slots.count { slots.removeAll { !$0.isLive } }
+        }
+    }
+
+    private struct Slot: Sendable {
+        let ticket: UInt64
+        let id: ID
+        var isLive = true
     }
 
     /// The watchers of one path.
     private struct Bucket: Sendable {
-        var plain = WatcherList<Ticket>()
-        var recursive = WatcherList<Ticket>()
+        var plain = WatcherList()
+        var recursive = WatcherList()
 
         var isEmpty: Bool { plain.isEmpty && recursive.isEmpty }
     }
@@ -46,10 +70,10 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
         lastTicket += 1
         registrations[id] = Registration(path: path, isRecursive: recursive, ticket: lastTicket)
         if recursive {
-            buckets[path, default: Bucket()].recursive.insert(Ticket(number: lastTicket, id: id))
+            buckets[path, default: Bucket()].recursive.append(id, ticket: lastTicket)
             recursiveCount += 1
         } else {
-            buckets[path, default: Bucket()].plain.insert(Ticket(number: lastTicket, id: id))
+            buckets[path, default: Bucket()].plain.append(id, ticket: lastTicket)
         }
     }
 
@@ -59,10 +83,10 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
         guard let registration = registrations.removeValue(forKey: id) else { return nil }
         let path = registration.path
         if registration.isRecursive {
-            buckets[path]?.recursive.remove(Ticket(number: registration.ticket, id: id))
+            buckets[path]?.recursive.remove(ticket: registration.ticket)
             recursiveCount -= 1
         } else {
-            buckets[path]?.plain.remove(Ticket(number: registration.ticket, id: id))
+            buckets[path]?.plain.remove(ticket: registration.ticket)
         }
         if let bucket = buckets[path], bucket.isEmpty { buckets[path] = nil }
         return path
@@ -74,42 +98,31 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
     /// watch ignores it.
     package func watchers(of event: Event) -> [(id: ID, isTwice: Bool)] {
         guard !registrations.isEmpty, event.isVisibleToWatchers else { return [] }
-        var matched = MatchedWatchers()
+        var matched: [(ticket: UInt64, id: ID, isTwice: Bool)] = []
+        var lists = 0
+        func collect(_ list: WatcherList, isTwice: Bool) {
+            if !list.isEmpty { lists += 1 }
+            for slot in list.slots where slot.isLive { matched.append((slot.ticket, slot.id, isTwice)) }
+        }
         if let bucket = buckets[event.path] {
-            matched.collect(bucket.plain, isTwice: event.action.isRemoval)
-            matched.collect(bucket.recursive, isTwice: event.action.isRemoval)
+            collect(bucket.plain, isTwice: event.action.isRemoval)
+            collect(bucket.recursive, isTwice: event.action.isRemoval)
         }
         if recursiveCount > 0 {
             // Walk up until a hidden segment, because watchers above it do not see changes below it.
             var path = event.path
             while !path.isHidden, let parent = path.parent {
-                if let bucket = buckets[parent] { matched.collect(bucket.recursive, isTwice: false) }
+                if let bucket = buckets[parent] { collect(bucket.recursive, isTwice: false) }
                 path = parent
             }
         }
         for path in event.removedBelow {
             guard let bucket = buckets[path] else { continue }
-            matched.collect(bucket.plain, isTwice: false)
-            matched.collect(bucket.recursive, isTwice: false)
+            collect(bucket.plain, isTwice: false)
+            collect(bucket.recursive, isTwice: false)
         }
-        return matched.inOrder()
-    }
-
-    private struct MatchedWatchers {
-        private var watchers: [(ticket: UInt64, id: ID, isTwice: Bool)] = []
-        /// A single queue needs no sorting, which is the common case of many watchers on one key.
-        private var queues = 0
-
-        mutating func collect(_ queue: WatcherList<Ticket>, isTwice: Bool) {
-            if queue.isEmpty { return }
-            queues += 1
-            // swift-format-ignore: ReplaceForEachWithForLoop
-            queue.forEach { watchers.append(($0.number, $0.id, isTwice)) }
-        }
-
-        func inOrder() -> [(id: ID, isTwice: Bool)] {
-            let ordered = queues > 1 ? watchers.sorted { $0.ticket < $1.ticket } : watchers
-            return ordered.map { ($0.id, $0.isTwice) }
-        }
+        // A single list needs no sorting, which is the common case of many watchers on one key.
+        if lists > 1 { matched.sort { $0.ticket < $1.ticket } }
+        return matched.map { ($0.id, $0.isTwice) }
     }
 }
