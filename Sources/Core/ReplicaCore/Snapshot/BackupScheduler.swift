@@ -54,6 +54,13 @@ struct BackupScheduler {
     private var lastBackup: UInt64 = 0
     private var jobCount = 0
 
+    private var runningBackup: (Job, Backup)? {
+        switch phase {
+        case .flushing(let job, let backup), .copying(let job, let backup?): (job, backup)
+        case .idle, .copying: nil
+        }
+    }
+
     // MARK: Requests
 
     mutating func requestSnapshot(for member: MemberID) {
@@ -70,11 +77,7 @@ struct BackupScheduler {
     /// Withdraws a backup whose client has disconnected, and cancels its copy if that is in progress.
     mutating func withdraw(_ number: UInt64) {
         if let ticket = tickets.removeValue(forKey: number) { backups.remove(ticket) }
-        switch phase {
-        case .flushing(let job, let backup) where backup.number == number: job.cancellation.cancel()
-        case .copying(let job, let backup?) where backup.number == number: job.cancellation.cancel()
-        case .idle, .flushing, .copying: break
-        }
+        if let (job, backup) = runningBackup, backup.number == number { job.cancellation.cancel() }
     }
 
     // MARK: Copying
@@ -138,14 +141,9 @@ struct BackupScheduler {
     mutating func failBackups(_ reason: Unavailable) -> [DeferredCallback] {
         var failed = backups.removeAll()
         tickets = [:]
-        switch phase {
-        case .flushing(let job, let backup) where !job.cancellation.isCancelled:
+        if let (job, backup) = runningBackup, !job.cancellation.isCancelled {
             failed.insert(backup, at: 0)
             job.cancellation.cancel()
-        case .copying(let job, let backup?) where !job.cancellation.isCancelled:
-            failed.insert(backup, at: 0)
-            job.cancellation.cancel()
-        case .idle, .flushing, .copying: break
         }
         return failed.map { backup in .other { backup.completion(.failure(reason)) } }
     }

@@ -3,10 +3,19 @@ import Raft
 import Replication
 
 /// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` prepares them.
+///
+/// Outgoing: `ReplicaMachine` requests a snapshot, a copy is made and sent, and the outcome is reported to the machine once. The
+/// report of a rejection is delayed until the backoff ends, because the machine retries immediately.
+///
+/// Incoming: a snapshot is received, verified and offered to the machine, which has it installed or dropped.
 package final class Snapshots: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
-    private var transfers = SnapshotTransfers()
+    private var backoff = SnapshotBackoff()
+    /// The failures that are not yet reported to the machine, each with its due time in monotonic nanoseconds.
+    private var delayedReports: [MemberID: (position: LogPosition, until: Int64)] = [:]
+    /// Verified snapshots in arrival order. `PeerLinks` admits one at a time, and the machine decides on each immediately.
+    private var offers: [SnapshotCopy] = []
     weak var quarantine: Quarantine?
 
     /// Starts the reason for rejecting a snapshot that fails its verification. The sender acts on it.
@@ -27,8 +36,7 @@ package final class Snapshots: ReplicaComponent {
         case .failure(let failure):
             guard !disk.isStopping else { return }
             logEvent(.snapshotFailed("for \(member): \(failure.reason)"))
-            let now = timers.monotonic
-            transfers.recordCopyFailure(member, at: now, isDiskFull: failure.isDiskFull)
+            delayReport(of: .origin, for: member, seconds: failure.isDiskFull ? 10 : 1)
         }
     }
 
@@ -51,21 +59,33 @@ package final class Snapshots: ReplicaComponent {
         if case .rejected(let reason) = outcome, reason.hasPrefix(Self.corruptionPrefix) {
             quarantine?.suspect(because: "member \(member) has rejected its snapshot as corrupt")
         }
-        let now = timers.monotonic
-        guard !disk.isStopping, transfers.recordSendOutcome(member, snapshot.position, outcome, at: now) else { return }
+        guard !disk.isStopping else { return }
+        switch outcome {
+        case .delivered: backoff.reset(member)
+        case .failed: break
+        case .rejected:
+            let seconds = backoff.recordRejection(by: member)
+            if seconds > 0 { return delayReport(of: snapshot.position, for: member, seconds: seconds) }
+        }
         raft.step(.snapshotSent(member, snapshot.position, succeeded: outcome.succeeded))
+    }
+
+    private func delayReport(of position: LogPosition, for member: MemberID, seconds: Int64) {
+        delayedReports[member] = (position, timers.monotonic + seconds * 1_000_000_000)
     }
 
     /// Reports the failures whose backoff has ended to the machine, which then tries again.
     func reportDueFailures(at now: Int64) {
-        for (member, position) in transfers.takeDueReports(at: now) {
-            raft.step(.snapshotSent(member, position, succeeded: false))
+        for (member, report) in delayedReports.sorted(by: { $0.key < $1.key }) where report.until <= now {
+            delayedReports[member] = nil
+            raft.step(.snapshotSent(member, report.position, succeeded: false))
         }
     }
 
     /// Called when the reason for which the member rejected a snapshot may have passed.
     func endBackoff(for member: MemberID) {
-        if transfers.endBackoff(for: member) { raft.step(.snapshotSent(member, .origin, succeeded: false)) }
+        backoff.reset(member)
+        if delayedReports.removeValue(forKey: member) != nil { raft.step(.snapshotSent(member, .origin, succeeded: false)) }
     }
 
     // MARK: Receiving
@@ -116,7 +136,7 @@ package final class Snapshots: ReplicaComponent {
         if raft.machine.comparison.isInMinority { return Self.minorityRejection }
         switch verified {
         case .success(let snapshot) where snapshot.position == announced.position && snapshot.stateHash == announced.stateHash:
-            transfers.offer(snapshot)
+            offers.append(snapshot)
             raft.step(.snapshotReceived(from: member, term: term, snapshot.position, snapshot.configuration))
             return nil
         case .success: return "the snapshot does not match its header"
@@ -126,15 +146,18 @@ package final class Snapshots: ReplicaComponent {
         }
     }
 
-    func drop(_ position: LogPosition) { if let snapshot = transfers.dropOffer(position) { files.remove(snapshot.path) } }
+    func drop(_ position: LogPosition) {
+        guard let slot = offers.lastIndex(where: { $0.position == position }) else { return }
+        files.remove(offers.remove(at: slot).path)
+    }
 
     func install(_ position: LogPosition) {
-        guard let snapshot = transfers.takeOffer(position) else {
+        guard let slot = offers.firstIndex(where: { $0.position == position }) else {
             context.host.fail("cannot install the snapshot at index \(position.index): it was not received")
         }
         metrics.counters.isInstalling = true
         logEvent(.snapshotInstalling(position.index))
-        pipeline.install(snapshot)
+        pipeline.install(offers.remove(at: slot))
     }
 
     /// Reports the installation to the machine, which may release reads. The read caches must already be cleared.

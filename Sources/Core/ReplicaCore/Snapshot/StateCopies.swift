@@ -16,12 +16,8 @@ package final class StateCopies: ReplicaComponent {
 
     package func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
         // The flush that a backup needs would never complete.
-        if let reason = disk.flushStall ?? disk.readRejection {
+        if let reason = disk.flushStall ?? disk.readRejection ?? (disk.isSuspect ? Self.suspectFailure : nil) {
             completion(.failure(reason))
-            return .completed
-        }
-        guard !disk.isSuspect else {
-            completion(.failure(Self.suspectFailure))
             return .completed
         }
         let number = scheduler.requestBackup(completion)
@@ -85,15 +81,13 @@ package final class StateCopies: ReplicaComponent {
         let result: Result<BackupCopy, Unavailable>
         switch copy {
         case .success(let file):
-            result = .success(
-                BackupCopy(
-                    source: file.source, stateHash: file.stateHash, hasWaiter: { [self] in scheduler.hasWaiter }
-                ) {
-                    [self] in
-                    file.source.close()
-                    scheduler.backupSent()
-                    work.perform { startNext() }
-                })
+            let done = { [self] in
+                file.source.close()
+                scheduler.backupSent()
+                work.perform { startNext() }
+            }
+            let hasWaiter = { [self] in scheduler.hasWaiter }
+            result = .success(BackupCopy(source: file.source, stateHash: file.stateHash, hasWaiter: hasWaiter, done: done))
         case .failure(let failure):
             if !job.cancellation.isCancelled { logEvent(.backupFailed(failure.reason)) }
             let advice = failure.isDiskFull ? "; run etcliteutl backup to copy the data directory to another disk" : ""
