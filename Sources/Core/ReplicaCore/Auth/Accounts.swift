@@ -10,13 +10,11 @@ package final class Accounts: ReplicaComponent {
     /// Incremented on every change of `store`.
     package private(set) var version: UInt64 = 0
     package let tokens: Guarded<SimpleTokenStore>
-    private let membership: Membership
     private let proposals: Proposals
 
-    init(_ context: ReplicaContext, _ store: AuthStores, _ membership: Membership, _ proposals: Proposals) {
+    init(_ context: ReplicaContext, _ store: AuthStores, _ proposals: Proposals) {
         self.context = context
         self.store = store
-        self.membership = membership
         self.proposals = proposals
         tokens = Guarded(SimpleTokenStore(timeToLive: Int64(context.configuration.tokenSeconds) * 1_000_000_000))
     }

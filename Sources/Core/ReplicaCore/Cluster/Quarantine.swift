@@ -5,26 +5,13 @@ import Replication
 /// meanwhile. While `StateComparison` finds that its state differs from that of the others, it serves no data either.
 package final class Quarantine: ReplicaComponent {
     let context: ReplicaContext
-    private let proposals: Proposals
-    private let reads: Reads
-    private let leases: Leases
-    private let copies: StateCopies
-    private let v2Watches: V2Watches
-    private let v3Watches: V3Watches
+    private let clients: ClientRequests
     /// Whether another suspicion has arisen since the running check began.
     private var mustCheckAgain = false
 
-    init(
-        _ context: ReplicaContext, _ proposals: Proposals, _ reads: Reads, _ leases: Leases, _ copies: StateCopies,
-        _ v2Watches: V2Watches, _ v3Watches: V3Watches
-    ) {
+    init(_ context: ReplicaContext, _ clients: ClientRequests) {
         self.context = context
-        self.proposals = proposals
-        self.reads = reads
-        self.leases = leases
-        self.copies = copies
-        self.v2Watches = v2Watches
-        self.v3Watches = v3Watches
+        self.clients = clients
         updateArchiving()
     }
 
@@ -47,7 +34,7 @@ package final class Quarantine: ReplicaComponent {
         case .disputed, .outvoted: begin()
         case .resolved:
             disk.isQuarantined = false
-            leases.extendAll()
+            clients.leases.extendAll()
         case .peerStatus: break
         }
         updateArchiving()
@@ -59,7 +46,7 @@ package final class Quarantine: ReplicaComponent {
             guard !disk.isSuspect, !disk.isStopping else { return }
             logEvent(.stateSuspected(reason))
             disk.isSuspect = true
-            copies.failBackups(StateCopies.suspectFailure)
+            clients.copies.failBackups(StateCopies.suspectFailure)
             updateArchiving()
             check()
         }
@@ -82,11 +69,11 @@ package final class Quarantine: ReplicaComponent {
     private func begin() {
         disk.isQuarantined = true
         // These writes may still be committed, and a timeout is the error that expresses this.
-        raft.step(.abandoned(proposals.failAll(.timedOut)))
-        reads.failAll(.corrupt)
-        leases.failAll(.corrupt)
-        copies.failBackups(.corrupt)
-        v2Watches.endAll()
-        v3Watches.endAll(.corrupt)
+        raft.step(.abandoned(clients.proposals.failAll(.timedOut)))
+        clients.reads.failAll(.corrupt)
+        clients.leases.failAll(.corrupt)
+        clients.copies.failBackups(.corrupt)
+        clients.v2Watches.endAll()
+        clients.v3Watches.endAll(.corrupt)
     }
 }

@@ -6,12 +6,7 @@ import Raft
 final class HealthMonitor: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
-    private let proposals: Proposals
-    private let reads: Reads
-    private let leases: Leases
-    private let copies: StateCopies
-    private let v2Watches: V2Watches
-    private let v3Watches: V3Watches
+    private let clients: ClientRequests
     private let startup: Startup
     private var check: HealthCheck
     /// Monotonic nanoseconds.
@@ -25,19 +20,10 @@ final class HealthMonitor: ReplicaComponent {
     /// The replica ticks more often while it fails many requests.
     private static let minTickNanoseconds: Int64 = 200_000_000
 
-    init(
-        _ context: ReplicaContext, _ pipeline: CommitPipeline, _ proposals: Proposals, _ reads: Reads, _ leases: Leases,
-        _ copies: StateCopies,
-        _ v2Watches: V2Watches, _ v3Watches: V3Watches, _ startup: Startup
-    ) {
+    init(_ context: ReplicaContext, _ pipeline: CommitPipeline, _ clients: ClientRequests, _ startup: Startup) {
         self.context = context
         self.pipeline = pipeline
-        self.proposals = proposals
-        self.reads = reads
-        self.leases = leases
-        self.copies = copies
-        self.v2Watches = v2Watches
-        self.v3Watches = v3Watches
+        self.clients = clients
         self.startup = startup
         check = HealthCheck(context.configuration)
         lastTick = context.host.timers.monotonic
@@ -60,7 +46,7 @@ final class HealthMonitor: ReplicaComponent {
     /// - Parameter stall: Nil if the stall has ended.
     func handleWriteStall(of file: WrittenFile, reason stall: WriteStall?) {
         disk.update(file, stall)
-        if stall == .diskFull { copies.cancelSnapshot() }
+        if stall == .diskFull { clients.copies.cancelSnapshot() }
         update()
     }
 
@@ -113,7 +99,7 @@ final class HealthMonitor: ReplicaComponent {
     private func updateRequests() {
         if let fault = disk.fault, !hadFault {
             // These writes may still be applied, but their clients should not have to wait for that.
-            let failed = proposals.failAll(fault)
+            let failed = clients.proposals.failAll(fault)
             metrics.counters.proposalsFailed += UInt64(failed.count)
             raft.step(.abandoned(failed))
         }
@@ -121,13 +107,13 @@ final class HealthMonitor: ReplicaComponent {
         let wasOutOfService = disk.isOutOfService
         disk.isOutOfService = shouldLeaveService
         disk.areReadsBlocked = disk.isOutOfService && timers.monotonic - lastDigests > context.requestTimeout
-        if disk.areReadsBlocked { reads.failAll(.servedByOthers) }
+        if disk.areReadsBlocked { clients.reads.failAll(.servedByOthers) }
         guard disk.isOutOfService else { return }
-        if !wasOutOfService { leases.failAll(.servedByOthers) }
+        if !wasOutOfService { clients.leases.failAll(.servedByOthers) }
         // A leader first gets a tick to hand over. Watches that require a leader fail if they move during the election.
         guard wasOutOfService || !raft.isLeading else { return }
-        v2Watches.endAll()
-        v3Watches.endAll(.servedByOthers)
+        clients.v2Watches.endAll()
+        clients.v3Watches.endAll(.servedByOthers)
     }
 
     private func updateFlushStall() {
@@ -136,7 +122,7 @@ final class HealthMonitor: ReplicaComponent {
         disk.flushStall = stall
         pipeline.setFlushStall(stall)
         // A backup begins with a flush.
-        if let stall { copies.failBackups(stall) }
+        if let stall { clients.copies.failBackups(stall) }
     }
 
     private func logChange() {

@@ -49,7 +49,7 @@ package final class Replica: ReplicaComponent {
         leases = Leases(context, stored.state, membership, proposals, reads)
         expiry = KeyExpiry(context, proposals, earliest: stored.state.earliestExpiration)
         clockSteps = ClockSteps(context, proposals, ttlClockOffset: stored.state.ttlClockOffset)
-        accounts = Accounts(context, stored.state.authStores, membership, proposals)
+        accounts = Accounts(context, stored.state.authStores, proposals)
         memberChanges = MemberChanges(context, membership, proposals, reads, accounts)
         alarms = Alarms(context, membership, memberChanges)
         let forwarded = ForwardedWrites(context, proposals, accounts)
@@ -59,10 +59,12 @@ package final class Replica: ReplicaComponent {
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context)
         startup = Startup(context, membership, proposals, reads)
-        health = HealthMonitor(context, pipeline, proposals, reads, leases, copies, v2Watches, v3Watches, startup)
-        quarantine = Quarantine(context, proposals, reads, leases, copies, v2Watches, v3Watches)
+        let clients = ClientRequests(
+            proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches, v3Watches: v3Watches)
+        health = HealthMonitor(context, pipeline, clients, startup)
+        quarantine = Quarantine(context, clients)
         peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup, health)
-        statistics = Statistics(context, membership, proposals, reads, v2Watches, v3Watches)
+        statistics = Statistics(context, membership, clients)
         snapshots.quarantine = quarantine
         raft.replica = self
     }

@@ -38,6 +38,16 @@ final class ReplicaContext {
     }
 }
 
+/// The components that hold the pending requests of clients, for those that count or fail them.
+struct ClientRequests {
+    let proposals: Proposals
+    let reads: Reads
+    let leases: Leases
+    let copies: StateCopies
+    let v2Watches: V2Watches
+    let v3Watches: V3Watches
+}
+
 /// A part of a `Replica` that owns one concern, with its state and its logic.
 ///
 /// A `package` method is an entry point, and starts an update (`DeferredWork`) if it needs one. Unless its comment says otherwise,

@@ -4,28 +4,19 @@ import Raft
 package final class Statistics: ReplicaComponent {
     let context: ReplicaContext
     private let membership: Membership
-    private let proposals: Proposals
-    private let reads: Reads
-    private let v2Watches: V2Watches
-    private let v3Watches: V3Watches
+    private let clients: ClientRequests
     /// On the TTL clock.
     private let startTime: Int64
 
-    init(
-        _ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads, _ v2Watches: V2Watches,
-        _ v3Watches: V3Watches
-    ) {
+    init(_ context: ReplicaContext, _ membership: Membership, _ clients: ClientRequests) {
         self.context = context
         self.membership = membership
-        self.proposals = proposals
-        self.reads = reads
-        self.v2Watches = v2Watches
-        self.v3Watches = v3Watches
+        self.clients = clients
         startTime = context.clock.ttlNow
     }
 
     package var appliedIndex: UInt64 { raft.applied.index.value }
-    package var keysIndex: UInt64 { reads.keysIndex }
+    package var keysIndex: UInt64 { clients.reads.keysIndex }
     package var leader: UInt64 { raft.leader.value }
 
     package var status: ReplicaStatus {
@@ -42,7 +33,7 @@ package final class Statistics: ReplicaComponent {
         status.appliedIndex = appliedIndex
         status.clusterVersion = membership.state.clusterVersion
         status.format = membership.state.format
-        status.keysIndex = reads.keysIndex
+        status.keysIndex = clients.reads.keysIndex
         status.isLeader = raft.isLeading
         status.fault = disk.fault
         status.isOutOfService = disk.isOutOfService
@@ -54,20 +45,20 @@ package final class Statistics: ReplicaComponent {
 
     package var store: StoreStatistics {
         var result = metrics.store
-        result.gets.success += reads.v2Cache.withValue { $0.hits }
-        result.watchers = UInt64(v2Watches.count)
+        result.gets.success += clients.reads.v2Cache.withValue { $0.hits }
+        result.watchers = UInt64(clients.v2Watches.count)
         return result
     }
 
     package func counters(pinnedWALBytes: (log: Int, tree: Int)) -> ReplicaCounters {
         var result = metrics.counters
-        result.proposalsPending = UInt64(proposals.count)
+        result.proposalsPending = UInt64(clients.proposals.count)
         result.stateBytes = stateQueue.storeBytes.total
         result.pinnedWALBytes = pinnedWALBytes
         let peers = (raft.configuration.voters + raft.configuration.learners).filter { network.isConnected($0) }
         result.clockOffsets = [(context.id.value, clock.systemOffset)]
         for peer in peers { if let offset = clock.systemOffset(of: peer) { result.clockOffsets.append((peer.value, offset)) } }
-        let watches = v3Watches.counts
+        let watches = clients.v3Watches.counts
         result.mvcc.watchStreams = watches.streams
         result.mvcc.watches = watches.watches
         result.mvcc.unsyncedWatches = watches.unsynced
