@@ -48,8 +48,6 @@ package struct ReplicaMachine: Sendable {
     var leadershipChecks = LeadershipChecks()
     var alarms: LogAlarms
     private var diskSpace = DiskSpace.free
-    /// A reusable buffer for the core's output.
-    private var output = CoreOutput()
 
     /// - Parameters:
     ///   - members: The applied member list.
@@ -207,14 +205,13 @@ package struct ReplicaMachine: Sendable {
     /// - Returns: The index of the step's first proposal, or nil if the proposals were rejected.
     @discardableResult
     mutating func step(_ input: CoreInput, _ source: PayloadSource = .none, into effects: inout ReplicaEffects) -> Index? {
+        var output = CoreOutput()
         core.step(input, at: now, into: &output)
-        let stepOutput = output
-        output = CoreOutput()
-        processOutput(stepOutput, source, into: &effects)
+        processOutput(output, source, into: &effects)
         while let (member, index) = held.min(by: { $0.key < $1.key }) {
             held[member] = nil
             step(.held(member, from: index), into: &effects)
         }
-        return stepOutput.appended?.lowerBound
+        return output.appended?.lowerBound
     }
 }

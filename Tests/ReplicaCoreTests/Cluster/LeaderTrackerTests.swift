@@ -8,8 +8,7 @@ struct LeaderTrackerTests {
     private let three = Configuration(voters: [MemberID(1), MemberID(2), MemberID(3)])
 
     private func timeoutReason(_ leader: MemberID, start: Int64, connections: [MemberID: Int64]) -> Unavailable {
-        var tracker = LeaderTracker()
-        _ = tracker.update(leader, wall: 5, monotonic: 1000)
+        let tracker = LeaderTracker(current: leader, since: 5, sinceMonotonic: 1000)
         return tracker.timeoutReason(
             since: start, at: 3000, localID: MemberID(1), election: 100, configuration: three, connections: connections)
     }

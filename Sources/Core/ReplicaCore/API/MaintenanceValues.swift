@@ -1,12 +1,8 @@
 import Codec
+import Members
 
 package struct MemberAlarm: Hashable, Sendable {
-    package enum Kind: Sendable {
-        /// The store has reached its quota. Writes that would grow it are rejected.
-        case noSpace
-        /// The member's data is corrupt.
-        case corrupt
-    }
+    package typealias Kind = Member.Alarm
 
     package var member: UInt64
     package var kind: Kind

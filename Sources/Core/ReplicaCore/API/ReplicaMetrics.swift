@@ -4,20 +4,16 @@ import MVCC
 /// The leader's statistics for one follower, as in `/v2/stats/leader`.
 package struct FollowerRecord: Equatable, Sendable {
     package var id: UInt64
-    package var successes: UInt64
-    package var failures: UInt64
+    package var successes: UInt64 = 0
+    package var failures: UInt64 = 0
     /// Round trips in milliseconds.
-    package var current: Double
-    package var average: Double
-    package var deviation: Double
-    package var minimum: Double
-    package var maximum: Double
+    package var current: Double = 0
+    package var average: Double = 0
+    package var deviation: Double = 0
+    package var minimum: Double = 0
+    package var maximum: Double = 0
 
-    package init(id: UInt64) {
-        self.id = id
-        (successes, failures) = (0, 0)
-        (current, average, deviation, minimum, maximum) = (0, 0, 0, 0, 0)
-    }
+    package init(id: UInt64) { self.id = id }
 }
 
 /// The counters of `/v2/stats/store`, in output order.

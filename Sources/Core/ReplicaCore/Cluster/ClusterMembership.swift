@@ -76,7 +76,7 @@ struct ClusterMembership {
 
     private static func alarms(of members: [Member]) -> [MemberAlarm] {
         members.flatMap { member in
-            member.activeAlarms.map { MemberAlarm(member: member.id.value, kind: $0 == .noSpace ? .noSpace : .corrupt) }
+            member.activeAlarms.map { MemberAlarm(member: member.id.value, kind: $0) }
         }
     }
 

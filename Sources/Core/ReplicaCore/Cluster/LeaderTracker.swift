@@ -2,18 +2,11 @@ import Raft
 
 /// Tracks the current leader and when it became known, and classifies request timeouts.
 struct LeaderTracker {
-    private(set) var current: MemberID = .none
+    var current: MemberID = .none
     /// The time at which the leader became known, in nanoseconds on the TTL clock.
-    private(set) var since: Int64 = 0
+    var since: Int64 = 0
     /// The same time on the monotonic clock.
-    private(set) var sinceMonotonic: Int64 = 0
-
-    /// Returns false if the leader has not changed.
-    mutating func update(_ leader: MemberID, wall: Int64, monotonic: Int64) -> Bool {
-        guard leader != current else { return false }
-        (current, since, sinceMonotonic) = (leader, wall, monotonic)
-        return true
-    }
+    var sinceMonotonic: Int64 = 0
 
     /// Attributes a timeout to a leader change, a lost connection or neither, as etcd does.
     ///

@@ -29,9 +29,8 @@ package final class Alarms: ReplicaComponent {
 
     package func set(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
         if active.contains(alarm) == isRaised { return completion(nil) }
-        let kind: Member.Alarm = alarm.kind == .noSpace ? .noSpace : .corrupt
         work.perform {
-            changes.propose(.alarm(MemberID(alarm.member), kind, isRaised: isRaised)) { result in
+            changes.propose(.alarm(MemberID(alarm.member), alarm.kind, isRaised: isRaised)) { result in
                 if case .unavailable(let reason) = result { completion(reason) } else { completion(nil) }
             }
         }

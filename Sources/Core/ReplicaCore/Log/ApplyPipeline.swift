@@ -18,12 +18,8 @@ struct ApplyPipeline {
         var messages: [PeerMessage]
         /// The client requests that complete at that point.
         var completedRequests: [UInt64]
-        fileprivate var bytes = 0
-
-        init(messages: [PeerMessage], completedRequests: [UInt64]) {
-            self.messages = messages
-            self.completedRequests = completedRequests
-        }
+        /// Set by `beginPersist`.
+        var bytes = 0
     }
 
     /// The state of the chunk from the log file. The next one is read when it is applied, which bounds their memory.
@@ -38,7 +34,8 @@ struct ApplyPipeline {
     /// The payload bytes dispatched since flushes became stalled; nil while they are not.
     private var bytesWhileStalled: Int?
     private var inFlight = Deque<AfterPersist>()
-    private var bytesToWrite = 0
+    /// The payload bytes that are not yet durable. Neither a timeout nor a client disconnect frees this memory.
+    private(set) var bytesUnwritten = 0
 
     /// The most entries dispatched at once.
     private static let maxEntries: UInt64 = 4096
@@ -51,14 +48,11 @@ struct ApplyPipeline {
 
     // MARK: The log thread
 
-    /// The payload bytes that are not yet durable. Neither a timeout nor a client disconnect frees this memory.
-    var bytesUnwritten: Int { bytesToWrite }
-
     /// Records a persist request that is sent to the log thread.
     mutating func beginPersist(_ request: PersistRequest, then after: AfterPersist) {
         var after = after
         after.bytes = request.entries.bytes
-        bytesToWrite += after.bytes
+        bytesUnwritten += after.bytes
         inFlight.append(after)
     }
 
@@ -67,7 +61,7 @@ struct ApplyPipeline {
         var done: [AfterPersist] = []
         for _ in 0..<count {
             guard let pending = inFlight.popFirst() else { break }
-            bytesToWrite -= pending.bytes
+            bytesUnwritten -= pending.bytes
             if !pending.messages.isEmpty || !pending.completedRequests.isEmpty { done.append(pending) }
         }
         return done

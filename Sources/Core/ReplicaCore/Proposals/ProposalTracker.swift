@@ -136,8 +136,7 @@ struct ProposalTracker {
 
     /// Removes and returns the current batch, which may be empty.
     mutating func takeBatch(at now: Int64) -> [EntryPayload] {
-        var taken: [EntryPayload] = []
-        swap(&taken, &batch)
+        let taken = exchange(&batch, with: [])
         batch.reserveCapacity(taken.count)
         batchBytes = 0
         batchTime.proposed = now

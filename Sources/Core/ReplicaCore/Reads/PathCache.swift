@@ -3,8 +3,10 @@ import V2Store
 /// A size-bounded cache with two generations. When the young generation is full it becomes the old one, and the previous old one
 /// is evicted. This is cheaper than evicting single entries, and a hit in the young generation needs no bookkeeping.
 struct PathCache<Value: Sendable> {
-    private var young: [TreePath: (value: Value, bytes: Int)] = [:]
-    private var old: [TreePath: (value: Value, bytes: Int)] = [:]
+    typealias Generation = [TreePath: (value: Value, bytes: Int)]
+
+    private var young = Generation()
+    private var old = Generation()
     private var youngBytes = 0
     /// The limit for each generation.
     private let maxBytes: Int
@@ -25,7 +27,7 @@ struct PathCache<Value: Sendable> {
     ///   stored.
     /// - Returns: The evicted generation, if any. Freeing thousands of values takes milliseconds, so release it off the event
     ///   loop.
-    mutating func insert(_ value: Value, at path: TreePath, bytes: Int) -> EvictedGeneration? {
+    mutating func insert(_ value: Value, at path: TreePath, bytes: Int) -> Generation? {
         guard bytes < maxBytes / 2 else {
             remove(path)
             return nil
@@ -33,7 +35,7 @@ struct PathCache<Value: Sendable> {
         youngBytes += bytes
         if let replaced = young.updateValue((value, bytes), forKey: path) { youngBytes -= replaced.bytes }
         guard youngBytes > maxBytes else { return nil }
-        let evicted = EvictedGeneration(values: old)
+        let evicted = old
         old = young
         young = Dictionary(minimumCapacity: old.count)
         youngBytes = 0
@@ -45,16 +47,11 @@ struct PathCache<Value: Sendable> {
         old.removeValue(forKey: path)
     }
 
-    mutating func removeAll() -> [EvictedGeneration] {
-        let evicted = [EvictedGeneration(values: young), EvictedGeneration(values: old)]
+    mutating func removeAll() -> [Generation] {
+        let evicted = [young, old]
         young = [:]
         old = [:]
         youngBytes = 0
         return evicted
-    }
-
-    /// An evicted generation that is only waiting to be freed.
-    struct EvictedGeneration: Sendable {
-        fileprivate let values: [TreePath: (value: Value, bytes: Int)]
     }
 }

@@ -20,7 +20,7 @@ package struct ReadCache {
     /// While no listings are cached, an event need not invalidate its ancestors.
     private var hasListings = false
     /// Evicted generations, to be freed off the event loop.
-    private var evicted: [PathCache<TreeNode>.EvictedGeneration] = []
+    private var evicted: [PathCache<TreeNode>.Generation] = []
 
     init(maxBytes: Int) {
         files = PathCache(maxBytes: maxBytes / 4 * 3)
@@ -89,9 +89,5 @@ package struct ReadCache {
     }
 
     /// Returns the generations evicted since the last call; usually nil.
-    mutating func takeEvicted() -> (any Sendable)? {
-        if evicted.isEmpty { return nil }
-        defer { evicted = [] }
-        return evicted
-    }
+    mutating func takeEvicted() -> (any Sendable)? { evicted.isEmpty ? nil : exchange(&evicted, with: []) }
 }

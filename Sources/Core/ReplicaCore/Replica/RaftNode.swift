@@ -88,7 +88,8 @@ package final class RaftNode {
         let leader = leader
         guard leader != leaderTracker.current else { return false }
         if leader != .none { metrics.counters.leaderChanges += 1 }
-        return leaderTracker.update(leader, wall: clock.ttlNow, monotonic: timers.monotonic)
+        leaderTracker = LeaderTracker(current: leader, since: clock.ttlNow, sinceMonotonic: timers.monotonic)
+        return true
     }
 
     /// Classifies the timeout of a request that began at `start`. Times are monotonic nanoseconds.
