@@ -1,4 +1,3 @@
-import Raft
 import V2Store
 
 /// Encodes a v2 store command as an entry payload, version 1.

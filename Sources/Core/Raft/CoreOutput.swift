@@ -35,8 +35,6 @@ package struct PersistBatch: Sendable {
     package var entries: [EntryHeader] = []
     /// Messages that must not be sent until the batch is durable, because they acknowledge its contents.
     package var sendAfter: [Message] = []
-
-    package init(ticket: PersistTicket) { self.ticket = ticket }
 }
 
 /// The reason why the core did not append a proposal.

@@ -113,7 +113,7 @@ extension ReplicaMachine {
             handleForward(payloads, number, from: from, term: term, into: &effects)
         case .forwarded(let from, let to, let term, let number):
             guard to == core.id, from == core.leader, term == core.term else { return }
-            forwards.acknowledge(term: term, number: number, at: now)
+            forwards.sent.acknowledge(term: term, number: number, at: now)
         case .stateReport(let from, let to, let report):
             guard to == core.id else { return }
             let finding = comparison.receive(report, from: from, in: core.configuration, at: now)

@@ -126,9 +126,9 @@ package struct ReplicaMachine: Sendable {
 
     private mutating func updateCachedProperties() {
         isSingleVoter = core.isSingleVoter
-        wantsAppliedRequests = forwards.hasForwarded
+        wantsAppliedRequests = forwards.sent.count > 0
         wakeUp = core.wakeUp
-        guard core.role != .leader, core.leader != .none, let retryAt = forwards.retryAt(in: core.term) else { return }
+        guard core.role != .leader, core.leader != .none, let retryAt = forwards.sent.retryAt(in: core.term) else { return }
         wakeUp = min(retryAt, wakeUp ?? retryAt)
     }
 
@@ -167,7 +167,7 @@ package struct ReplicaMachine: Sendable {
     }
 
     private mutating func handlePeerLoss(_ member: MemberID, _ input: CoreInput, into effects: inout ReplicaEffects) {
-        if member == core.leader { forwards.handleLinkLost(at: now) }
+        if member == core.leader { forwards.sent.handleLinkLost(at: now) }
         inflights.reset(member)
         step(input, into: &effects)
     }
@@ -177,7 +177,7 @@ package struct ReplicaMachine: Sendable {
     ) {
         if let members { self.members = members }
         alarms.recordApplied(upTo: position.index, members: members)
-        forwards.markApplied(requests)
+        forwards.sent.markApplied(requests)
         guard position.index > applied.index else { return }
         applied = position
         step(.applied(position.index), into: &effects)

@@ -21,11 +21,6 @@ package struct StoreStatistics: Equatable, Sendable {
     package struct Pair: Equatable, Sendable {
         package var success: UInt64 = 0
         package var fail: UInt64 = 0
-
-        package init(success: UInt64 = 0, fail: UInt64 = 0) {
-            self.success = success
-            self.fail = fail
-        }
     }
 
     /// Counted on the member that served the read, for both `cached` and `read`.

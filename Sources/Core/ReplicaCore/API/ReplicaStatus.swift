@@ -37,6 +37,10 @@ package struct ReplicaStatus: Sendable {
     package var electionTimeoutMilliseconds: UInt64 = 1000
 
     package init() {}
+
+    package var origin: ResponseOrigin {
+        ResponseOrigin(clusterID: clusterID, memberID: memberID, term: appliedTerm, commitIndex: commitIndex)
+    }
 }
 
 /// The part of the status that every response carries. Building a full `ReplicaStatus` costs as much as the rest of a short
@@ -46,19 +50,6 @@ package struct ResponseOrigin: Sendable {
     package var memberID: UInt64
     package var term: UInt64
     package var commitIndex: UInt64
-
-    package init(clusterID: UInt64, memberID: UInt64, term: UInt64, commitIndex: UInt64) {
-        self.clusterID = clusterID
-        self.memberID = memberID
-        self.term = term
-        self.commitIndex = commitIndex
-    }
-}
-
-extension ReplicaStatus {
-    package var origin: ResponseOrigin {
-        ResponseOrigin(clusterID: clusterID, memberID: memberID, term: appliedTerm, commitIndex: commitIndex)
-    }
 }
 
 /// A cluster member as the client APIs show it.

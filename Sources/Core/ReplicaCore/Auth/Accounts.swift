@@ -1,6 +1,5 @@
 import Auth
 import Codec
-import Raft
 
 /// The applied users and roles of both APIs, their changes, and the simple tokens.
 package final class Accounts: ReplicaComponent {

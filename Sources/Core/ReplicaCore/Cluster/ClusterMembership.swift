@@ -32,7 +32,7 @@ struct ClusterMembership {
     /// The client URLs that were in the log but not applied at startup.
     private let pendingClientURLs: [MemberID: [String]]
     /// Whether this member was removed from the cluster.
-    private(set) var isRemoved = false
+    var isRemoved = false
     /// The time at which this member last proposed its name and client URLs; nil if no such proposal is outstanding.
     private var publishProposedAt: Int64?
 
@@ -85,12 +85,6 @@ struct ClusterMembership {
     func isKnown(_ id: MemberID) -> Bool { pendingAdditions[id] != nil || all.contains { $0.id == id && !$0.isRemoved } }
 
     var isLocalRemovalApplied: Bool { all.contains { $0.id == localID && $0.isRemoved } }
-
-    /// Returns false if the removal was already known.
-    mutating func markRemoved() -> Bool {
-        defer { isRemoved = true }
-        return !isRemoved
-    }
 
     /// Returns the member list for clients, ordered by ID.
     ///

@@ -99,7 +99,8 @@ package final class Membership: ReplicaComponent {
     /// A member that learns this from a peer exits at once (`nanoseconds` is nil). Together with another member that does not
     /// know yet, it could otherwise form a quorum of the old configuration and acknowledge writes that the cluster will never see.
     private func exitAfterRemoval(after nanoseconds: Int64?) {
-        guard !disk.isStopping, state.markRemoved() else { return }
+        guard !disk.isStopping, !state.isRemoved else { return }
+        state.isRemoved = true
         logEvent(.removed)
         guard let nanoseconds else { return context.host.onRemoved() }
         timers.schedule(after: nanoseconds, context.host.onRemoved)

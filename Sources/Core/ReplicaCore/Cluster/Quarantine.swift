@@ -1,4 +1,3 @@
-import Raft
 import Replication
 
 /// Acts on doubts about this member's state. After any sign of corruption it checks its files, and feeds no backup or archive

@@ -1,7 +1,5 @@
 import Codec
 import Members
-import Raft
-import Replication
 
 /// Brings this member into service: it catches up, publishes its name and URLs, and then admits clients. On the leader it also
 /// keeps the cluster version up to date.

@@ -1,4 +1,3 @@
-import Members
 import Raft
 
 /// The cluster's alarms, and this member's quota.

@@ -1,5 +1,4 @@
 import Codec
-import Raft
 
 /// A change of the disk state that should be logged.
 enum DiskStateChange: Equatable {

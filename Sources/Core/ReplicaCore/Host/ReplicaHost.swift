@@ -1,6 +1,5 @@
 import Auth
 import Codec
-import MVCC
 import Raft
 import Replication
 import V2Store

@@ -1,5 +1,4 @@
 import Auth
-import Codec
 
 /// Tracks keep-alive and time-to-live requests that wait for the leader's response.
 struct LeaseForwarder {

@@ -1,7 +1,5 @@
-import Auth
 import Codec
 import Raft
-import Replication
 
 /// Checks the writes that followers forward to this leader.
 final class ForwardedWrites: ReplicaComponent {

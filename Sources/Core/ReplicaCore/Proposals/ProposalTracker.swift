@@ -1,7 +1,5 @@
 import Codec
 import MVCC
-import Raft
-import V2Store
 
 /// Tracks the pending proposals of this member and batches them for group commit.
 ///

@@ -1,5 +1,4 @@
 import Codec
-import Raft
 
 /// The proposals of this member from admission to completion, with the timers of group commit.
 package final class Proposals: ReplicaComponent {

@@ -1,6 +1,5 @@
 import Codec
 import MVCC
-import Raft
 import V2Store
 
 /// Admits and encodes the clients' writes to the v2 store and the MVCC store.

@@ -1,5 +1,4 @@
 import Codec
-import Raft
 import Replication
 
 /// One member without its I/O. It creates the components and routes events between them; the state and the decisions are theirs.

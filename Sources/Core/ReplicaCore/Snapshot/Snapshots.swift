@@ -1,6 +1,5 @@
 import Codec
 import Raft
-import Replication
 
 /// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` prepares them.
 ///

@@ -1,4 +1,3 @@
-import Codec
 import Raft
 
 /// Makes copies of the state database in the order that `BackupScheduler` sets: backups for clients and snapshots for members.

@@ -1,4 +1,3 @@
-import Codec
 import Raft
 
 /// Sequence numbers, send window and retransmission timer for the proposals forwarded to the leader of one term.

@@ -16,7 +16,7 @@ import Raft
 struct ForwardedProposals: Sendable {
     private(set) var waiting = Queue<EntryPayload>()
     private var waitingBytes = 0
-    private var sent: SentProposals
+    var sent: SentProposals
     private var appended = AppendedProposals()
     /// Waiting or appended requests that no client is waiting for any more.
     private var abandoned: Set<UInt64> = []
@@ -29,10 +29,7 @@ struct ForwardedProposals: Sendable {
 
     /// The size of the waiting and sent proposals.
     var bytes: Int { waitingBytes + sent.bytes }
-    /// Whether forwarded proposals are outstanding, in which case the caller must report applied request numbers.
-    var hasForwarded: Bool { sent.count > 0 }
     var hasCapacity: Bool { bytes < settings.maxForwardBytes && waiting.count + sent.count < settings.maxForwardEntries }
-    func retryAt(in term: Term) -> UInt64? { sent.retryAt(in: term) }
 
     // MARK: Waiting
 
@@ -97,15 +94,7 @@ struct ForwardedProposals: Sendable {
         }
     }
 
-    mutating func acknowledge(term: Term, number: UInt64, at now: UInt64) {
-        sent.acknowledge(term: term, number: number, at: now)
-    }
-
-    mutating func handleLinkLost(at now: UInt64) { sent.handleLinkLost(at: now) }
-
     // MARK: Outcomes
-
-    mutating func markApplied(_ requests: [UInt64]) { sent.markApplied(requests) }
 
     mutating func abandon(_ requests: [UInt64]) {
         for request in requests where request != 0 {
@@ -117,7 +106,7 @@ struct ForwardedProposals: Sendable {
         sent.dropCompleted()
     }
 
-    /// Requeues lost proposals. All entries up to `position` must be applied, and their requests passed to `markApplied`.
+    /// Requeues lost proposals. All entries up to `position` must be applied, and their requests passed to `sent.markApplied`.
     /// `termAt` looks up terms in the log.
     mutating func handleApplied(_ position: LogPosition, term termAt: (Index) -> Term?) {
         let lost = appended.handleApplied(position, termAt) + sent.handleApplied(position.term)
