@@ -3,6 +3,7 @@ import MVCC
 import SQLite
 import StateStore
 import StorageFiles
+import TestDoubles
 import TestSupport
 import Testing
 
