@@ -71,7 +71,8 @@ package struct ReadCache {
             // Removing a directory removes its whole subtree. This is rare enough to clear the cache.
             if event.node.isDirectory { return removeAll() }
             files.remove(event.path)
-        } else if event.node.isDirectory {
+        } else if event.node.isDirectory || event.node.expiration != nil {
+            // An event has the expiration as a time of day, but a read must return it on the TTL clock.
             files.remove(event.path)
         } else if files.find(event.path) != nil {
             insert(event.node, at: event.path)
