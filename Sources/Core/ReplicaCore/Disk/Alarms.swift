@@ -30,7 +30,12 @@ package final class Alarms: ReplicaComponent {
         if active.contains(alarm) == isRaised { return completion(nil) }
         work.perform {
             changes.propose(.alarm(MemberID(alarm.member), alarm.kind, isRaised: isRaised)) { result in
-                if case .unavailable(let reason) = result { completion(reason) } else { completion(nil) }
+                switch result {
+                case .unavailable(let reason): completion(reason)
+                // The leader's queue of membership changes was full.
+                case .rejected: completion(.overloaded)
+                case .done, .unknown, .removed, .idExists, .urlExists: completion(nil)
+                }
             }
         }
     }
