@@ -48,8 +48,6 @@ package struct ReplicaMachine: Sendable {
     var leadershipChecks = LeadershipChecks()
     var alarms: LogAlarms
     private var diskSpace = DiskSpace.free
-    /// A reusable buffer for the core's output.
-    private var output = CoreOutput()
 
     /// - Parameters:
     ///   - members: The applied member list.
@@ -128,9 +126,9 @@ package struct ReplicaMachine: Sendable {
 
     private mutating func updateCachedProperties() {
         isSingleVoter = core.isSingleVoter
-        wantsAppliedRequests = forwards.hasForwarded
+        wantsAppliedRequests = forwards.sent.count > 0
         wakeUp = core.wakeUp
-        guard core.role != .leader, core.leader != .none, let retryAt = forwards.retryAt(in: core.term) else { return }
+        guard core.role != .leader, core.leader != .none, let retryAt = forwards.sent.retryAt(in: core.term) else { return }
         wakeUp = min(retryAt, wakeUp ?? retryAt)
     }
 
@@ -169,7 +167,7 @@ package struct ReplicaMachine: Sendable {
     }
 
     private mutating func handlePeerLoss(_ member: MemberID, _ input: CoreInput, into effects: inout ReplicaEffects) {
-        if member == core.leader { forwards.handleLinkLost(at: now) }
+        if member == core.leader { forwards.sent.handleLinkLost(at: now) }
         inflights.reset(member)
         step(input, into: &effects)
     }
@@ -179,7 +177,7 @@ package struct ReplicaMachine: Sendable {
     ) {
         if let members { self.members = members }
         alarms.recordApplied(upTo: position.index, members: members)
-        forwards.markApplied(requests)
+        forwards.sent.markApplied(requests)
         guard position.index > applied.index else { return }
         applied = position
         step(.applied(position.index), into: &effects)
@@ -207,14 +205,13 @@ package struct ReplicaMachine: Sendable {
     /// - Returns: The index of the step's first proposal, or nil if the proposals were rejected.
     @discardableResult
     mutating func step(_ input: CoreInput, _ source: PayloadSource = .none, into effects: inout ReplicaEffects) -> Index? {
+        var output = CoreOutput()
         core.step(input, at: now, into: &output)
-        let stepOutput = output
-        output = CoreOutput()
-        processOutput(stepOutput, source, into: &effects)
+        processOutput(output, source, into: &effects)
         while let (member, index) = held.min(by: { $0.key < $1.key }) {
             held[member] = nil
             step(.held(member, from: index), into: &effects)
         }
-        return stepOutput.appended?.lowerBound
+        return output.appended?.lowerBound
     }
 }

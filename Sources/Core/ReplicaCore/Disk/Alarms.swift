@@ -1,4 +1,3 @@
-import Members
 import Raft
 
 /// The cluster's alarms, and this member's quota.
@@ -29,10 +28,14 @@ package final class Alarms: ReplicaComponent {
 
     package func set(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
         if active.contains(alarm) == isRaised { return completion(nil) }
-        let kind: Member.Alarm = alarm.kind == .noSpace ? .noSpace : .corrupt
         work.perform {
-            changes.propose(.alarm(MemberID(alarm.member), kind, isRaised: isRaised)) { result in
-                if case .unavailable(let reason) = result { completion(reason) } else { completion(nil) }
+            changes.propose(.alarm(MemberID(alarm.member), alarm.kind, isRaised: isRaised)) { result in
+                switch result {
+                case .unavailable(let reason): completion(reason)
+                // The leader's queue of membership changes was full.
+                case .rejected: completion(.overloaded)
+                case .done, .unknown, .removed, .idExists, .urlExists: completion(nil)
+                }
             }
         }
     }

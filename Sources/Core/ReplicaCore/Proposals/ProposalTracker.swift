@@ -1,7 +1,5 @@
 import Codec
 import MVCC
-import Raft
-import V2Store
 
 /// Tracks the pending proposals of this member and batches them for group commit.
 ///
@@ -136,8 +134,7 @@ struct ProposalTracker {
 
     /// Removes and returns the current batch, which may be empty.
     mutating func takeBatch(at now: Int64) -> [EntryPayload] {
-        var taken: [EntryPayload] = []
-        swap(&taken, &batch)
+        let taken = exchange(&batch, with: [])
         batch.reserveCapacity(taken.count)
         batchBytes = 0
         batchTime.proposed = now

@@ -20,7 +20,7 @@ package struct ReadCache {
     /// While no listings are cached, an event need not invalidate its ancestors.
     private var hasListings = false
     /// Evicted generations, to be freed off the event loop.
-    private var evicted: [PathCache<TreeNode>.EvictedGeneration] = []
+    private var evicted: [PathCache<TreeNode>.Generation] = []
 
     init(maxBytes: Int) {
         files = PathCache(maxBytes: maxBytes / 4 * 3)
@@ -71,7 +71,8 @@ package struct ReadCache {
             // Removing a directory removes its whole subtree. This is rare enough to clear the cache.
             if event.node.isDirectory { return removeAll() }
             files.remove(event.path)
-        } else if event.node.isDirectory {
+        } else if event.node.isDirectory || event.node.expiration != nil {
+            // An event has the expiration as a time of day, but a read must return it on the TTL clock.
             files.remove(event.path)
         } else if files.find(event.path) != nil {
             insert(event.node, at: event.path)
@@ -89,9 +90,5 @@ package struct ReadCache {
     }
 
     /// Returns the generations evicted since the last call; usually nil.
-    mutating func takeEvicted() -> (any Sendable)? {
-        if evicted.isEmpty { return nil }
-        defer { evicted = [] }
-        return evicted
-    }
+    mutating func takeEvicted() -> (any Sendable)? { evicted.isEmpty ? nil : exchange(&evicted, with: []) }
 }
