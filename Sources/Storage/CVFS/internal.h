@@ -26,10 +26,6 @@ typedef struct {
     sqlite3_int64 file_bytes;
     /* The offset of the last read. */
     sqlite3_int64 read_offset;
-    /* Whether this connection has written the WAL, after which it no longer rebuilds the WAL index. */
-    int is_written;
-    /* The page size in the WAL header; 0 if this connection has neither written the header nor rebuilt the index. */
-    int page_bytes;
     /* The magic number in the WAL's header, which gives the byte order of frame checksums; 0 until it is needed or written. */
     uint32_t magic;
 } wal_writes;

@@ -73,9 +73,7 @@ static int has_lost_mark(const vfs_file *file, const unsigned char *page, int am
     if (amount > PAGE_BYTES_MAX || (page[16] << 8 | page[17]) != (amount == PAGE_BYTES_MAX ? 1 : amount)) return 0;
     memcpy(copy, page, (size_t)amount);
     copy[20] = CHECKSUM_BYTES;
-    uint64_t stored;
-    memcpy(&stored, copy + amount - CHECKSUM_BYTES, CHECKSUM_BYTES);
-    return stored == checksum(copy, amount, 1);
+    return etclite_page_checksum_is_valid(copy, amount, 1);
 }
 
 static int is_page(const vfs_file *file, int amount, sqlite3_int64 offset) {

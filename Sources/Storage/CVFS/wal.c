@@ -69,11 +69,6 @@ int etclite_wal_flush(vfs_file *file) {
     return result;
 }
 
-static void note_header(wal_writes *wal, const unsigned char *header) {
-    uint32_t page_bytes = big_endian_32(header + 8);
-    wal->page_bytes = page_bytes <= PAGE_BYTES_MAX ? (int)page_bytes : 0;
-}
-
 static int is_buffered(const wal_writes *wal, int amount, sqlite3_int64 offset) {
     return offset >= wal->waiting_offset && offset + amount <= wal->waiting_offset + wal->waiting_bytes;
 }
@@ -135,8 +130,6 @@ int etclite_wal_write(vfs_file *file, const void *buffer, int amount, sqlite3_in
     wal_writes *wal = &file->wal;
     /* A header whose checksum is rewritten at commit has just been read, and no page follows it. */
     int is_frame_header = amount == FRAME_HEADER_BYTES && offset >= WAL_HEADER_BYTES && offset != wal->read_offset;
-    wal->is_written = 1;
-    if (offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
     int more_follows = is_frame_header || wal->is_in_frame;
     wal->is_in_frame = 0;
     int result = wal->coalesces ? write_coalesced(file, buffer, amount, offset) : write_in_pieces(file, buffer, amount, offset);
@@ -158,9 +151,7 @@ int etclite_wal_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 off
     /* Flush only on overlap: other buffered data may be left from a rolled-back transaction. */
     int flushed = flush_if_overlapping(file, amount, offset);
     if (flushed != SQLITE_OK) return flushed;
-    int result = file->real->pMethods->xRead(file->real, buffer, amount, offset);
-    if (result == SQLITE_OK && !wal->is_written && offset == 0 && amount == WAL_HEADER_BYTES) note_header(wal, buffer);
-    return result;
+    return file->real->pMethods->xRead(file->real, buffer, amount, offset);
 }
 
 void etclite_wal_free(vfs_file *file) {
