@@ -12,14 +12,11 @@ package final class LogReader {
     private let selectEntries: Statement
 
     package init(_ path: String) throws(StorageError) {
-        let connection = try Connection(path, as: .reader)
+        connection = try Connection(path, as: .reader)
         try Migrator.requireKnown(connection, Schema.log)
-        self.connection = connection
-        (selectCompactionPoint, selectLink, selectEntries) = (
-            try connection.prepare(RowChecksum.compactionPointSQL),
-            try connection.prepare("SELECT \"index\", term, checksum FROM log WHERE \"index\" = ?"),
-            try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
-        )
+        selectCompactionPoint = try connection.prepare(RowChecksum.compactionPointSQL)
+        selectLink = try connection.prepare(LogContents.linkSQL)
+        selectEntries = try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
     }
 
     package func close() { connection.close() }
@@ -66,9 +63,9 @@ package final class LogReader {
             guard let entry = LogContents.entry(selectEntries), entry.index == expected, entry.term >= link.position.term,
                 selectEntries.integer(13) == Int64(entry.checksum(after: link.checksum))
             else {
-                throw StorageError(
-                    extendedCode: 11, message: "the entry is missing, or it or its predecessor was modified",
-                    file: connection.path, sql: "table log, index \(expected)")
+                throw .corrupted(
+                    file: connection.path, location: "table log, index \(expected)",
+                    reason: "the entry is missing, or it or its predecessor was modified")
             }
             link = ChainLink(position: entry.position, checksum: UInt32(truncatingIfNeeded: selectEntries.integer(13)))
             if !body(entry) { return }
@@ -85,18 +82,21 @@ package final class LogReader {
 
     /// The verified compaction point, or nil if the log was never compacted.
     private func compactionPoint() throws(StorageError) -> ChainLink? {
-        defer { selectCompactionPoint.reset() }
-        guard try selectCompactionPoint.step() else { return nil }
-        return try RowChecksum.compactionPoint(selectCompactionPoint, file: connection.path)
+        try RowChecksum.readCompactionPoint(selectCompactionPoint, file: connection.path)
     }
 }
 
 extension Statement {
+    /// The index and term in the first two columns; nil if either is negative.
+    var position: LogPosition? {
+        guard integer(0) >= 0, integer(1) >= 0 else { return nil }
+        return LogPosition(index: Index(UInt64(integer(0))), term: Term(UInt64(integer(1))))
+    }
+
     /// The index, term and checksum of the first row.
-    fileprivate func firstLink() throws(StorageError) -> ChainLink? {
+    func firstLink() throws(StorageError) -> ChainLink? {
         defer { reset() }
-        guard try step(), integer(0) >= 0, integer(1) >= 0, let checksum = UInt32(exactly: integer(2)) else { return nil }
-        return ChainLink(
-            position: LogPosition(index: Index(UInt64(integer(0))), term: Term(UInt64(integer(1)))), checksum: checksum)
+        guard try step(), let position, let checksum = UInt32(exactly: integer(2)) else { return nil }
+        return ChainLink(position: position, checksum: checksum)
     }
 }

@@ -1,7 +1,6 @@
 import Codec
 import Glibc
 import Members
-import Migrations
 import Raft
 import SQLite
 import StorageFiles
@@ -91,7 +90,7 @@ package final class LogStore {
     ) throws(StorageError) {
         try FileOperations.remove(LogFiles.endMarkerPath(of: path))
         let connection = try Connection(path, as: .durableWriter)
-        try migrate(connection, to: FormatVersion.initial)
+        _ = try Migrator.migrate(connection, Schema.log, upTo: FormatVersion.initial)
         try connection.transaction { () throws(StorageError) in
             let row = try connection.prepare("INSERT INTO identity VALUES (1, ?, ?, datetime('now'), ?, ?)")
             try row.bind(1, text: identity.member.description)
@@ -100,8 +99,7 @@ package final class LogStore {
             try row.bind(4, Int64(identity.checksum))
             try row.run()
             let state = try connection.prepare("INSERT INTO hard_state VALUES (1, ?, ?, ?, ?)")
-            try bind(hardState, to: state)
-            try state.run()
+            try save(hardState, with: state)
             if start != .origin { try recordCompactionPoint(start, connection) }
             let insert = try RowInserter(connection, into: "log", columns: 14)
             insert.expect(entries.count)
@@ -143,7 +141,7 @@ package final class LogStore {
         framesDropped = walFrames.dropped
         try WALFile.syncLastCommit(path + "-wal", frames: walFrames.committed)
         let connection = try Connection(path, as: .durableWriter)
-        try LogStore.migrate(connection, to: FormatVersion.initial)
+        _ = try Migrator.migrate(connection, Schema.log, upTo: FormatVersion.initial)
         // Check before reading any table: a malicious view substituted for it would run.
         try Schema.require(connection, Schema.log)
         let contents = try LogContents(connection)
@@ -155,14 +153,12 @@ package final class LogStore {
         compactionPoint = contents.compactionPoint
         tail = try contents.verifiedTail(rows: LogStore.quickCheckRows)
         try contents.requireHardState(consistentWith: tail)
-        let statements = (
-            try RowInserter(connection, into: "log", columns: 14),
-            try connection.prepare("UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1"),
-            try connection.prepare("DELETE FROM log WHERE \"index\" <= ?"),
-            try connection.prepare("DELETE FROM log WHERE \"index\" >= ?"),
-            try connection.prepare("SELECT term, checksum FROM log WHERE \"index\" = ?")
-        )
-        (insert, saveHardState, deletePrefix, deleteTail, selectLink) = statements
+        insert = try RowInserter(connection, into: "log", columns: 14)
+        saveHardState = try connection.prepare(
+            "UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1")
+        deletePrefix = try connection.prepare("DELETE FROM log WHERE \"index\" <= ?")
+        deleteTail = try connection.prepare("DELETE FROM log WHERE \"index\" >= ?")
+        selectLink = try connection.prepare(LogContents.linkSQL)
         frames = connection.countFrames()
         frameBytes = try connection.pageBytes() + 24
         guard tail.position.index >= compactionPoint.position.index else {
@@ -171,9 +167,9 @@ package final class LogStore {
                 reason: "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)")
         }
         // Detect a truncated file: it lacks more pages than the WAL can hold.
-        let pages = try connection.integer("PRAGMA page_count") ?? 0
+        let pages = try connection.pageCount()
         let pageBytes = frameBytes - 24
-        guard Int(pages) * pageBytes <= (FileOperations.size(path) ?? 0) + walFrames.committed * pageBytes + 65536 else {
+        guard pages * pageBytes <= (FileOperations.size(path) ?? 0) + walFrames.committed * pageBytes + 65536 else {
             throw .corrupted(file: path, location: "the file", reason: "it was truncated; \(StorageError.corruptLogRemedy)")
         }
         // Leftovers of an unfinished write must not follow new frames, so restart the WAL in that case. Otherwise the checkpoint
@@ -242,30 +238,25 @@ package final class LogStore {
         try requireSpace(forEntryBytes: entryBytes)
         if let first = changes.compactMap(\.truncateFrom).min() { try lowerEndMarker(to: first.previous) }
         Failpoint.hit("log.append.begin")
-        do {
-            try connection.transaction { () throws(StorageError) in
-                if let newHardState { try save(newHardState) }
-                insert.expect(0)
-                for (offset, change) in changes.enumerated() {
-                    if let first = change.truncateFrom, first <= link.position.index { link = try truncate(from: first) }
-                    // Announce the rows up to the next truncation.
-                    if offset == 0 || change.truncateFrom != nil {
-                        let remaining = changes[offset...]
-                        let end = remaining.dropFirst().firstIndex { $0.truncateFrom != nil } ?? remaining.endIndex
-                        insert.expect(remaining[..<end].reduce(0) { $0 + $1.entries.count })
-                    }
-                    for entry in change.entries {
-                        precondition(entry.index == link.position.index.next, "log: entries must be consecutive")
-                        link = ChainLink(position: entry.position, checksum: entry.checksum(after: link.checksum))
-                        try LogStore.insert(entry, link.checksum, insert)
-                    }
+        try connection.transaction { () throws(StorageError) in
+            if let newHardState { try LogStore.save(newHardState, with: saveHardState) }
+            insert.expect(0)
+            for (offset, change) in changes.enumerated() {
+                if let first = change.truncateFrom, first <= link.position.index { link = try truncate(from: first) }
+                // Announce the rows up to the next truncation.
+                if offset == 0 || change.truncateFrom != nil {
+                    let remaining = changes[offset...]
+                    let end = remaining.dropFirst().firstIndex { $0.truncateFrom != nil } ?? remaining.endIndex
+                    insert.expect(remaining[..<end].reduce(0) { $0 + $1.entries.count })
                 }
-                precondition(insert.isDone, "log: all entries must be written")
-                Failpoint.hit("log.append.before-commit")
+                for entry in change.entries {
+                    precondition(entry.index == link.position.index.next, "log: entries must be consecutive")
+                    link = ChainLink(position: entry.position, checksum: entry.checksum(after: link.checksum))
+                    try LogStore.insert(entry, link.checksum, insert)
+                }
             }
-        } catch {
-            connection.rollBack()
-            throw error
+            precondition(insert.isDone, "log: all entries must be written")
+            Failpoint.hit("log.append.before-commit")
         }
         Failpoint.hit("log.append.after-commit")
         tail = link
@@ -279,16 +270,12 @@ package final class LogStore {
     /// Raises the known commit index, which the owner learns before it is persisted.
     package func advanceCommitIndex(_ index: Index) { committed = max(committed, index) }
 
-    private func save(_ state: HardState) throws(StorageError) {
-        try LogStore.bind(state, to: saveHardState)
-        try saveHardState.run()
-    }
-
-    private static func bind(_ state: HardState, to statement: Statement) throws(StorageError) {
+    private static func save(_ state: HardState, with statement: Statement) throws(StorageError) {
         try statement.bind(1, Int64(bitPattern: state.term.value))
         try statement.bind(2, text: state.vote == .none ? "" : state.vote.description)
         try statement.bind(3, Int64(bitPattern: state.commit.value))
         try statement.bind(4, Int64(RowChecksum.of(state)))
+        try statement.run()
     }
 
     private static func insert(_ entry: LogEntry, _ checksum: UInt32, _ inserter: RowInserter) throws(StorageError) {
@@ -378,8 +365,7 @@ package final class LogStore {
     }
 
     private func shouldVacuum(_ maxFreePageBytes: Int) throws(StorageError) -> Bool {
-        let pages = try connection.integer("PRAGMA freelist_count") ?? 0
-        let free = Int(pages) * frameBytes
+        let free = try connection.freePageCount() * frameBytes
         let used = try bytesUsed()
         guard free > max(maxFreePageBytes, used), used <= LogStore.maxVacuumBytes else { return false }
         // The rebuilt log goes through the WAL.
@@ -414,11 +400,7 @@ package final class LogStore {
     }
 
     /// The approximate size of the entries in the file.
-    package func bytesUsed() throws(StorageError) -> Int {
-        let pages = try connection.integer("PRAGMA page_count") ?? 0
-        let free = try connection.integer("PRAGMA freelist_count") ?? 0
-        return Int(max(0, pages - free)) * (try connection.pageBytes())
-    }
+    package func bytesUsed() throws(StorageError) -> Int { try connection.bytesInUse() }
 
     private static func recordCompactionPoint(_ link: ChainLink, _ connection: Connection) throws(StorageError) {
         let row = try connection.prepare("INSERT OR REPLACE INTO snapshots VALUES (?, ?, ?, datetime('now'), ?)")
@@ -431,11 +413,7 @@ package final class LogStore {
 
     /// Follows the format of the state database. On a full disk the schema stays as it is until the next start.
     package func migrate(to format: Int) throws(StorageError) {
-        do { try LogStore.migrate(connection, to: format) } catch .diskFull {} catch { throw error }
-    }
-
-    private static func migrate(_ connection: Connection, to format: Int) throws(StorageError) {
-        _ = try Migrator.migrate(connection, Schema.log, upTo: format)
+        do { _ = try Migrator.migrate(connection, Schema.log, upTo: format) } catch .diskFull {} catch { throw error }
     }
 }
 
@@ -500,14 +478,13 @@ extension LogStore {
     private func deleteRows(after start: UInt64, before limit: UInt64, _ shouldStop: (Int) -> Bool)
         throws(StorageError) -> UInt64
     {
-        func freePages() throws(StorageError) -> Int { Int(try connection.integer("PRAGMA freelist_count") ?? 0) }
-        let freeBefore = try freePages()
+        let freeBefore = try connection.freePageCount()
         let pageBytes = try connection.pageBytes()
         var next = start + 1
         while next < limit {
             next = min(limit, next + min(next - start, Self.maxBatchRows))
             try deleteRows(upTo: next - 1)
-            if shouldStop(try (freePages() - freeBefore) * pageBytes) { break }
+            if shouldStop(try (connection.freePageCount() - freeBefore) * pageBytes) { break }
         }
         return next
     }
@@ -605,22 +582,17 @@ extension LogStore {
         if state.term != hardState.term { state.vote = .none }
         state.commit = link.position.index
         try lowerEndMarker(to: link.position.index)
-        do {
-            try connection.transaction { () throws(StorageError) in
-                try connection.execute("DELETE FROM log")
-                try connection.execute("DELETE FROM snapshots")
-                try LogStore.recordCompactionPoint(link, connection)
-                try save(state)
-                let row = try connection.prepare("INSERT OR REPLACE INTO install VALUES (1, ?, ?, ?, datetime('now'))")
-                try row.bind(1, Int64(bitPattern: link.position.index.value))
-                try row.bind(2, Int64(bitPattern: link.position.term.value))
-                try row.bind(3, text: stateHash)
-                try row.run()
-                Failpoint.hit("install.before-commit")
-            }
-        } catch {
-            connection.rollBack()
-            throw error
+        try connection.transaction { () throws(StorageError) in
+            try connection.execute("DELETE FROM log")
+            try connection.execute("DELETE FROM snapshots")
+            try LogStore.recordCompactionPoint(link, connection)
+            try LogStore.save(state, with: saveHardState)
+            let row = try connection.prepare("INSERT OR REPLACE INTO install VALUES (1, ?, ?, ?, datetime('now'))")
+            try row.bind(1, Int64(bitPattern: link.position.index.value))
+            try row.bind(2, Int64(bitPattern: link.position.term.value))
+            try row.bind(3, text: stateHash)
+            try row.run()
+            Failpoint.hit("install.before-commit")
         }
         Failpoint.hit("install.log-reset")
         compactionPoint = link
@@ -632,12 +604,7 @@ extension LogStore {
 
     /// Clears the record of the pending swap.
     package func finishInstall() throws(StorageError) {
-        do {
-            try connection.transaction { () throws(StorageError) in try connection.execute("DELETE FROM install") }
-        } catch {
-            connection.rollBack()
-            throw error
-        }
+        try connection.transaction { () throws(StorageError) in try connection.execute("DELETE FROM install") }
         Failpoint.hit("install.finished")
     }
 }
@@ -647,12 +614,10 @@ extension LogContents {
         let row = try connection.prepare("SELECT \"index\", term, state_hash FROM install")
         defer { row.reset() }
         guard try row.step() else { return nil }
-        guard row.integer(0) >= 0, row.integer(1) >= 0 else {
+        guard let position = row.position else {
             throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
         }
-        return LogStore.Installation(
-            position: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))),
-            stateHash: row.text(2))
+        return LogStore.Installation(position: position, stateHash: row.text(2))
     }
 }
 
@@ -691,11 +656,24 @@ extension LogStore {
         let last = first.previous
         if last == compactionPoint.position.index { return compactionPoint }
         try selectLink.bind(1, Int64(bitPattern: last.value))
-        defer { selectLink.reset() }
-        guard try selectLink.step(), selectLink.integer(0) >= 0, let checksum = UInt32(exactly: selectLink.integer(1)) else {
-            throw StorageError(
-                extendedCode: 11, message: "the entry is missing", file: connection.path, sql: "table log, index \(last)")
+        guard let link = try selectLink.firstLink() else {
+            throw .corrupted(file: connection.path, location: "table log, index \(last)", reason: "the entry is missing")
         }
-        return ChainLink(position: LogPosition(index: last, term: Term(UInt64(selectLink.integer(0)))), checksum: checksum)
+        return link
     }
+}
+
+/// The size limits of the log's WAL, in bytes.
+package enum LogCheckpointPolicy {
+    /// The WAL is preallocated to this size when the log is created, and is normally checkpointed before it grows: a commit that
+    /// extends the file waits for the disk twice.
+    static let preallocatedBytes = 8 << 20
+
+    /// The WAL size at which a checkpoint is due, and the interval between attempts while a reader blocks it.
+    ///
+    /// - Parameter limit: That size on a disk with enough space.
+    package static func dueBytes(limit: Int, budget: SpaceBudget) -> Int { min(limit, budget.walBytes) }
+
+    /// A longer WAL is truncated to this size when it restarts.
+    package static func maxWALFileBytes(_ budget: SpaceBudget) -> Int { 2 * min(preallocatedBytes, budget.walBytes) }
 }

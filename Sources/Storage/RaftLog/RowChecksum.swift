@@ -44,24 +44,18 @@ enum RowChecksum {
         return state
     }
 
-    /// Nil if the log was never compacted.
-    static func readCompactionPoint(_ connection: Connection) throws(StorageError) -> ChainLink? {
-        let row = try connection.prepare(compactionPointSQL)
-        defer { row.reset() }
-        guard try row.step() else { return nil }
-        return try compactionPoint(row, file: connection.path)
-    }
-
     /// Selects the latest compaction point: index, term, chain checksum and row checksum.
     static let compactionPointSQL =
         "SELECT \"index\", term, checksum, row_checksum FROM snapshots ORDER BY \"index\" DESC LIMIT 1"
 
-    static func compactionPoint(_ row: Statement, file: String) throws(StorageError) -> ChainLink {
-        guard row.integer(0) >= 0, row.integer(1) >= 0, let checksum = UInt32(exactly: row.integer(2)) else {
+    /// Runs `compactionPointSQL`. Nil if the log was never compacted.
+    static func readCompactionPoint(_ row: Statement, file: String) throws(StorageError) -> ChainLink? {
+        defer { row.reset() }
+        guard try row.step() else { return nil }
+        guard let position = row.position, let checksum = UInt32(exactly: row.integer(2)) else {
             throw .corrupted(file: file, location: "table snapshots", reason: "a number is out of range")
         }
-        let link = ChainLink(
-            position: LogPosition(index: Index(UInt64(row.integer(0))), term: Term(UInt64(row.integer(1)))), checksum: checksum)
+        let link = ChainLink(position: position, checksum: checksum)
         if row.isNull(3) || row.integer(3) != Int64(of(link)) {
             throw .corrupted(
                 file: file, location: "table snapshots, index \(link.position.index)",

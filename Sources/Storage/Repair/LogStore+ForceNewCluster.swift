@@ -2,7 +2,6 @@ import Codec
 import Members
 import Raft
 import RaftLog
-import SQLite
 import StateStore
 import StateTransfer
 import StorageFiles

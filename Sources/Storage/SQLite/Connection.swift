@@ -46,7 +46,7 @@ package final class Connection {
             if let earlier { try show(earlier) }
             for pragma in profile.pragmas {
                 // This pragma would write a page, and the disk may be full.
-                if pragma == ConnectionProfile.incrementalVacuumPragma, try integer("PRAGMA page_count") ?? 0 > 0 { continue }
+                if pragma == ConnectionProfile.incrementalVacuumPragma, try pageCount() > 0 { continue }
                 try execute(pragma)
             }
             if !isReadOnly, sqlite3_db_readonly(handle, "main") == 1 { throw readOnlyHeaderError(nil) }
@@ -114,10 +114,10 @@ package final class Connection {
     }
 
     /// Runs a query without parameters and calls `body` for each row.
-    package func forEachRow(_ sql: String, _ body: (Statement) -> Void) throws(StorageError) {
+    package func forEachRow(_ sql: String, _ body: (Statement) throws(StorageError) -> Void) throws(StorageError) {
         let rows = try prepare(sql)
         defer { rows.reset() }
-        while try rows.step() { body(rows) }
+        while try rows.step() { try body(rows) }
     }
 
     /// Runs `body` in a transaction that commits on success and rolls back on error.
@@ -156,10 +156,7 @@ package final class Connection {
     }
 
     /// The first column of the first row; nil if there is no row or the value is NULL.
-    package func integer(_ sql: String) throws(StorageError) -> Int64? {
-        let statement = try prepare(sql)
-        return try statement.step() && !statement.isNull(0) ? statement.integer(0) : nil
-    }
+    package func integer(_ sql: String) throws(StorageError) -> Int64? { try prepare(sql).firstInteger() }
 
     package func text(_ sql: String) throws(StorageError) -> String? {
         let statement = try prepare(sql)
@@ -220,6 +217,12 @@ package final class Connection {
     }
 
     package func pageBytes() throws(StorageError) -> Int { Int(try integer("PRAGMA page_size") ?? 4096) }
+
+    package func pageCount() throws(StorageError) -> Int { Int(try integer("PRAGMA page_count") ?? 0) }
+
+    package func freePageCount() throws(StorageError) -> Int { Int(try integer("PRAGMA freelist_count") ?? 0) }
+
+    package func bytesInUse() throws(StorageError) -> Int { try max(0, pageCount() - freePageCount()) * pageBytes() }
 
     package var changes: Int { Int(sqlite3_changes64(handle)) }
 

@@ -36,8 +36,7 @@ extension Connection {
     }
 
     private func runIntegrityCheck(_ argument: String) throws(StorageError) -> [String] {
-        var problems: [String] = []
-        try forEachRow("PRAGMA integrity_check(\(argument))") { problems.append($0.text(0)) }
+        let problems = try prepare("PRAGMA integrity_check(\(argument))").mapRows { $0.text(0) }
         return problems == ["ok"] ? [] : problems
     }
 

@@ -88,7 +88,7 @@ extension Connection {
     ///
     /// - Parameter contents: The pages, one after the other.
     package func commitPages(_ numbers: [UInt32], contents: [UInt8]) throws(StorageError) {
-        let pageCount = UInt32(clamping: try integer("PRAGMA page_count") ?? 0)
+        let pageCount = UInt32(clamping: try self.pageCount())
         let result = etclite_wal_commit_pages(handle, numbers, contents, Int32(numbers.count), pageCount)
         guard result == 0 else {
             throw StorageError(extendedCode: result, message: "cannot write to the WAL", file: path, systemError: errno)

@@ -83,8 +83,6 @@ package enum Migrator {
         // A second copy of the number, for salvage. The upper half, "et", tells it from a value that an operator has set.
         if migration.format > 1 { try connection.execute("PRAGMA user_version = \(0x6574 << 16 | migration.number)") }
         let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")
-        try record.bind(1, Int64(migration.number))
-        try record.bind(2, text: migration.title)
-        try record.run()
+        try record.run([.integer(Int64(migration.number)), .string(migration.title)])
     }
 }

@@ -18,9 +18,7 @@ extension Connection {
 
     /// Copies the database as this connection sees it into a new file, without its free pages.
     package func copy(to path: String) throws(StorageError) {
-        let statement = try prepare("VACUUM INTO ?")
-        try statement.bind(1, text: path)
-        try statement.run()
+        try prepare("VACUUM INTO ?").run([.string(path)])
         guard etclite_page_checksum_stamp(path) == 0 else {
             throw StorageError(
                 extendedCode: 10, message: "cannot write the page checksums", file: path, systemError: errno)

@@ -4,7 +4,7 @@ import CSQLite
 /// sqlite.org/rescode.html.
 package struct SQLiteResult: CustomStringConvertible, Sendable {
     /// The primary result code (`SQLITE_FULL`, `SQLITE_CORRUPT`, …).
-    package let code: Int32
+    package var code: Int32 { extendedCode & 0xff }
     /// The extended result code (`SQLITE_IOERR_FSYNC`, …).
     package let extendedCode: Int32
     /// SQLite's error message.
@@ -15,17 +15,6 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
     package let sql: String?
     /// The `errno` of the failed system call; 0 if there was none.
     package let systemError: Int32
-
-    package init(
-        extendedCode: Int32, message: String, file: String, sql: String? = nil, systemError: Int32 = 0
-    ) {
-        self.code = extendedCode & 0xff
-        self.extendedCode = extendedCode
-        self.message = message
-        self.file = file
-        self.sql = sql
-        self.systemError = systemError
-    }
 
     /// Whether the disk is full or the user's quota is exceeded. The transaction was rolled back, nothing is corrupt, and a retry
     /// may succeed.

@@ -1,5 +1,16 @@
 import CSQLite
 
+/// The value of a parameter, or of a column of a stored row.
+package enum SQLValue: Equatable {
+    case null
+    case integer(Int64)
+    case text([UInt8])
+    case blob([UInt8])
+
+    package static func string(_ text: String) -> SQLValue { .text(Array(text.utf8)) }
+    package static func flag(_ isSet: Bool) -> SQLValue { .integer(isSet ? 1 : 0) }
+}
+
 /// A prepared statement. Parameters count from 1, columns from 0, as in SQLite.
 package final class Statement {
     private let handle: OpaquePointer
@@ -87,6 +98,33 @@ package final class Statement {
 
     /// Runs a statement that returns no row.
     package func run() throws(StorageError) { while try step() {} }
+
+    /// Binds `values` to the parameters in order, and runs the statement. It allocates, so it is not for the rows of keys.
+    package func run(_ values: [SQLValue]) throws(StorageError) {
+        for (position, value) in zip(Int32(1)..., values) {
+            switch value {
+            case .null: try bindNull(position)
+            case .integer(let number): try bind(position, number)
+            case .text(let bytes): try bind(position, text: bytes)
+            case .blob(let bytes): try bind(position, blob: bytes)
+            }
+        }
+        try run()
+    }
+
+    /// Runs a query, and returns the first column of its first row; nil if there is no row or the value is NULL.
+    package func firstInteger() throws(StorageError) -> Int64? {
+        defer { reset() }
+        return try step() ? optionalInteger(0) : nil
+    }
+
+    /// Runs a query, and decodes all its rows.
+    package func mapRows<Row>(_ decode: (Statement) throws(StorageError) -> Row) throws(StorageError) -> [Row] {
+        defer { reset() }
+        var rows: [Row] = []
+        while try step() { rows.append(try decode(self)) }
+        return rows
+    }
 
     /// Ends a query before its last row. An unfinished query would keep its read transaction open.
     package func reset() { sqlite3_reset(handle) }

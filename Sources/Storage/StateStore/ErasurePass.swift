@@ -23,11 +23,10 @@ package final class ErasurePass {
         guard !Leftovers.hasPages(connection.path) else {
             throw .rejected("\(connection.path) has unused pages that cannot be erased; \(Leftovers.remedy)")
         }
-        let (pageBytes, pageCount, vacuumMode) = (
-            try connection.pageBytes(), try connection.integer("PRAGMA page_count"),
-            try connection.integer("PRAGMA auto_vacuum")
-        )
-        (self.store, remaining) = (store, 1..<Int(pageCount ?? 0) + 1)
+        let pageBytes = try connection.pageBytes()
+        let vacuumMode = try connection.integer("PRAGMA auto_vacuum")
+        self.store = store
+        remaining = try 1..<connection.pageCount() + 1
         let isObserved = connection.observeChanges { [weak self] bytes in
             if bytes.count == pageBytes { self?.pending.insert(bytes.lowerBound / pageBytes + 1) }
         }

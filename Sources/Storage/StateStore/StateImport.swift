@@ -24,7 +24,8 @@ package final class StateImport {
         store = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         reader = try store.reader()
         tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: store.state.hash), index: 0)
-        keys = MVCCStore(table: BufferedMVCCTable(reader: reader, store.state.revisions, leases: try reader.leases()))
+        keys = MVCCStore(
+            table: BufferedMVCCTable(reader: reader, store.state.revisions, leases: try StoredLeases(reader.connection)))
     }
 
     // MARK: Stored state

@@ -154,19 +154,19 @@ package final class StateMachine {
         return digest
     }
 
+    private func unsupportedFormat(of entry: LogEntry, kind: String) -> StorageError {
+        .rejected("log index \(entry.index) is a \(kind) entry in a format that this version does not support")
+    }
+
     private func applyClockStep(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let step = ClockCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a clock entry in a format that this version does not support")
-        }
+        guard let step = ClockCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "clock") }
         ttlClockOffset = step.ttlClockOffset
         clockSteps = clockSteps &+ 1
         return .nothing
     }
 
     private func applyKeys(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let command = CommandCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a v2 entry in a format that this version does not support")
-        }
+        guard let command = CommandCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v2") }
         // No member proposes such a path, and the `nodes` table cannot represent it.
         guard command.path.isRoot || command.path.bytes.first == UInt8(ascii: "/") else {
             throw .rejected("log index \(entry.index) is a v2 entry whose path does not begin with a slash")
@@ -197,9 +197,7 @@ package final class StateMachine {
     }
 
     private func applyMVCC(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let command = MVCCCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a v3 entry in a format that this version does not support")
-        }
+        guard let command = MVCCCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v3") }
         guard try isAllowed(command, entry.payload) else { return .denied }
         if case .forget(let index) = command {
             forgetting = Forgetting(entry: entry.index.value, upTo: max(forgetting.upTo, min(index, entry.index.value)))
@@ -214,9 +212,7 @@ package final class StateMachine {
     }
 
     private func applyMembership(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let change = MembershipCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a membership entry in a format that this version does not support")
-        }
+        guard let change = MembershipCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "membership") }
         if let rejection = MembershipRules.rejection(of: change, in: members) { return .membershipRejected(change, rejection) }
         // The leader voided the entry, for a reason of its own or, by mistake, based on a different membership. Either way Raft
         // has not counted the change on any member, so it must not take effect.
@@ -248,9 +244,7 @@ package final class StateMachine {
     }
 
     private func applyV2Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let command = V2AuthCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a v2Auth entry in a format that this version does not support")
-        }
+        guard let command = V2AuthCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v2Auth") }
         let client = Requester(entry.payload.client)
         // Check again at apply time, where all members agree: the permission may have been revoked since the proposal.
         guard access.v2.isRoot(client.user) else { return .denied }
@@ -269,9 +263,7 @@ package final class StateMachine {
     }
 
     private func applyV3Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let command = V3AuthCodec.decode(entry.payload) else {
-            throw .rejected("log index \(entry.index) is a v3Auth entry in a format that this version does not support")
-        }
+        guard let command = V3AuthCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v3Auth") }
         // A client that is logging in is not authenticated yet.
         if case .logIn = command { return .v3Auth(access.v3.apply(command)) }
         guard access.v3.isRoot(Requester(entry.payload.client).user) else { return .denied }

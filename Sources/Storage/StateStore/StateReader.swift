@@ -24,28 +24,23 @@ package final class StateReader {
     /// The number of the file's last migration when it was opened.
     package let schema: Int
     /// The columns that `node(_:_:)` decodes.
-    let nodeColumns: String
+    let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
     let mvcc: MVCCReader
 
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
-        let schema = try Migrator.version(of: connection)
-        let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
-        self.schema = schema
-        self.nodeColumns = nodeColumns
-        func prepare(_ sql: String) throws(StorageError) -> Statement {
-            try connection.prepare(sql)
-        }
-        selectNode = try prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
-        selectPathsAfter = try prepare(
+        schema = try Migrator.version(of: connection)
+        selectNode = try connection.prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
+        selectPathsAfter = try connection.prepare(
             "SELECT parent, name FROM nodes WHERE (parent, name) > (?, ?) ORDER BY parent, name LIMIT ?")
-        selectChildren = try prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? ORDER BY name")
-        selectChildNames = try prepare("SELECT name FROM nodes WHERE parent = ?")
-        selectDue = try prepare(
+        selectChildren = try connection.prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? ORDER BY name")
+        selectChildNames = try connection.prepare("SELECT name FROM nodes WHERE parent = ?")
+        selectDue = try connection.prepare(
             "SELECT expiration, parent, name FROM nodes WHERE expiration BETWEEN ? AND ?")
-        selectNextDue = try prepare("SELECT min(expiration) FROM nodes WHERE expiration >= ?")
-        selectNthDue = try prepare("SELECT expiration FROM nodes WHERE expiration >= ? ORDER BY expiration LIMIT 1 OFFSET ?")
-        selectEventsFrom = try prepare(
+        selectNextDue = try connection.prepare("SELECT min(expiration) FROM nodes WHERE expiration >= ?")
+        selectNthDue = try connection.prepare(
+            "SELECT expiration FROM nodes WHERE expiration >= ? ORDER BY expiration LIMIT 1 OFFSET ?")
+        selectEventsFrom = try connection.prepare(
             """
             SELECT "index", action, path, dir, \(ValueLog.expression("value")), created, expiration,
                    previous_dir, \(ValueLog.expression("previous_value")), previous_created,
@@ -53,8 +48,8 @@ package final class StateReader {
             FROM events WHERE "index" >= ? ORDER BY "index"
             """)
         mvcc = try MVCCReader(connection)
-        begin = try prepare("BEGIN")
-        end = try prepare("COMMIT")
+        begin = try connection.prepare("BEGIN")
+        end = try connection.prepare("COMMIT")
     }
 
     package convenience init(path: String, as profile: ConnectionProfile) throws(StorageError) {
@@ -130,14 +125,12 @@ package final class StateReader {
         of path: TreePath, within budget: inout ListingBudget
     ) throws(StorageError) -> [(path: TreePath, node: TreeNode)]? {
         var children: [(path: TreePath, node: TreeNode)] = []
-        var remaining = budget
         var isWithin = true
         try visitChildren(of: path) { child, node in
-            isWithin = remaining.charge(child, node)
+            isWithin = budget.charge(child, node)
             if isWithin { children.append((child, node)) }
             return isWithin
         }
-        budget = remaining
         return isWithin ? children : nil
     }
 
@@ -151,24 +144,16 @@ package final class StateReader {
     }
 
     /// Visits the stored node and its descendants.
-    func visitSubtree(_ path: TreePath, _ body: (TreePath, TreeNode) -> Void) throws(StorageError) {
-        if let node = try node(at: path) { body(path, node) }
+    func visitSubtree(_ path: TreePath, _ body: (TreePath, TreeNode) throws(StorageError) -> Void) throws(StorageError) {
+        if let node = try node(at: path) { try body(path, node) }
         let rows = try connection.prepare(
             """
             SELECT \(nodeColumns), parent, name FROM nodes WHERE parent = ?1
             UNION ALL SELECT \(nodeColumns), parent, name FROM nodes WHERE parent >= ?2 AND parent < ?3
             """)
         defer { rows.reset() }
-        let (first, end) = StateReader.parentsBelow(path)
-        try rows.bind(1, text: path.bytes)
-        try rows.bind(2, text: first)
-        try rows.bind(3, text: end)
-        while try rows.step() { body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows, 0)) }
-    }
-
-    /// The half-open range of strings that start with the path and a slash; '0' follows '/' in ASCII.
-    static func parentsBelow(_ path: TreePath) -> (first: [UInt8], end: [UInt8]) {
-        (path.bytes + [UInt8(ascii: "/")], path.bytes + [UInt8(ascii: "0")])
+        try rows.bind(subtree: path)
+        while try rows.step() { try body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows, 0)) }
     }
 
     /// Whether any direct child satisfies `exists`. Stops at the first match.
@@ -185,25 +170,19 @@ package final class StateReader {
     func due(from start: Int64, to end: Int64) throws(StorageError) -> [(path: TreePath, expiration: Int64)] {
         try selectDue.bind(1, start)
         try selectDue.bind(2, end)
-        var due: [(path: TreePath, expiration: Int64)] = []
-        while try selectDue.step() {
-            due.append((TreePath(clean: selectDue.bytes(1)).child(selectDue.bytes(2)), selectDue.integer(0)))
-        }
-        return due
+        return try selectDue.mapRows { (TreePath(clean: $0.bytes(1)).child($0.bytes(2)), $0.integer(0)) }
     }
 
     package func earliestExpiration(from start: Int64 = .min) throws(StorageError) -> Int64? {
         try selectNextDue.bind(1, start)
-        defer { selectNextDue.reset() }
-        return try selectNextDue.step() ? selectNextDue.optionalInteger(0) : nil
+        return try selectNextDue.firstInteger()
     }
 
     /// The `number`th expiration at or after `start`, counting from 1; nil if there are fewer.
     func expiration(number: Int, from start: Int64) throws(StorageError) -> Int64? {
         try selectNthDue.bind(1, start)
         try selectNthDue.bind(2, Int64(number - 1))
-        defer { selectNthDue.reset() }
-        return try selectNthDue.step() ? selectNthDue.integer(0) : nil
+        return try selectNthDue.firstInteger()
     }
 
     /// Visits stored events from `index` on, in order, until `body` returns false.
@@ -216,10 +195,9 @@ package final class StateReader {
                 throw ValueLog.missingValueError(connection.path)
             }
             guard let event = StateReader.event(selectEventsFrom) else {
-                throw StorageError(
-                    extendedCode: 11, message: "unknown action in event \(selectEventsFrom.integer(0))",
-                    file: connection.path,
-                    sql: "table events")
+                throw .corrupted(
+                    file: connection.path, location: "table events",
+                    reason: "unknown action in event \(selectEventsFrom.integer(0))")
             }
             if !body(event) { return }
         }
@@ -260,7 +238,7 @@ package final class StateReader {
     /// Reads the `state` row. Throws if the state checksum does not match; see `StateChecksum`.
     package func state() throws(StorageError) -> StateMetadata {
         try withStateRow { (state, row) throws(StorageError) in
-            if !row.isNull(6) { try requireChecksum(of: state, row, leases: try leases()) }
+            if !row.isNull(6) { try requireChecksum(of: state, row, leases: try StoredLeases(connection)) }
             return state
         }
     }
@@ -270,7 +248,7 @@ package final class StateReader {
     /// - Parameter known: Saves reading the leases. They are still compared with the checksum.
     func stateAndLeases(_ known: StoredLeases? = nil) throws(StorageError) -> (state: StateMetadata, leases: StoredLeases) {
         try withStateRow { (state, row) throws(StorageError) in
-            let leases = if let known { known } else { try leases() }
+            let leases = if let known { known } else { try StoredLeases(connection) }
             if !row.isNull(6) { try requireChecksum(of: state, row, leases: leases) }
             return (state, leases)
         }
@@ -280,13 +258,11 @@ package final class StateReader {
     /// read every lease.
     package func runningState() throws(StorageError) -> StateMetadata { try withStateRow { state, _ in state } }
 
-    func leases() throws(StorageError) -> StoredLeases {
-        try StoredLeases(connection)
-    }
-
     /// The granted seconds by lease ID.
     package func leaseTTLs() throws(StorageError) -> [Int64: Int64] {
-        try mvcc.leases()
+        var leases: [Int64: Int64] = [:]
+        try connection.forEachRow("SELECT id, ttl FROM leases") { leases[$0.integer(0)] = $0.integer(1) }
+        return leases
     }
 
     private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value) throws(StorageError)
@@ -404,6 +380,16 @@ package final class StateReader {
     }
 }
 
+extension Statement {
+    /// Binds the path to `?1`, and the half-open range of strings that start with it and a slash to `?2` and `?3`.
+    func bind(subtree path: TreePath) throws(StorageError) {
+        try bind(1, text: path.bytes)
+        try bind(2, text: path.bytes + [UInt8(ascii: "/")])
+        // '0' follows '/' in ASCII.
+        try bind(3, text: path.bytes + [UInt8(ascii: "0")])
+    }
+}
+
 /// A key that exists, and the size of its value.
 package struct KeySize: Equatable, Sendable {
     package let key: [UInt8]
@@ -453,11 +439,7 @@ extension StateReader {
             FROM newest WHERE key >= ?1 \(range.end == .open ? "" : "AND key < ?2") ORDER BY key
             """)
         try rows.bind(1, blob: cursor.map { $0 + [0] } ?? range.start)
-        switch range.end {
-        case .single: try rows.bind(2, blob: range.start + [0])
-        case .before(let end): try rows.bind(2, blob: end)
-        case .open: break
-        }
+        if let end = range.upperBound { try rows.bind(2, blob: end) }
         return rows
     }
 

@@ -1,5 +1,4 @@
 import Auth
-import Codec
 import Members
 import Raft
 import SQLite
@@ -96,9 +95,6 @@ package final class StateWriter {
     package init(_ connection: Connection, maxV2Events: Int, defersCheckpoint: Bool) throws(StorageError) {
         self.connection = connection
         self.maxV2Events = maxV2Events
-        func prepare(_ sql: String) throws(StorageError) -> Statement {
-            try connection.prepare(sql)
-        }
         values = try ValueLog(connection)
         mvcc = try MVCCWriter(connection)
         sweep = try RevisionSweep(connection)
@@ -109,25 +105,24 @@ package final class StateWriter {
                 ON CONFLICT(parent, name) DO UPDATE SET dir = excluded.dir, value = excluded.value, created = excluded.created,
                     modified = excluded.modified, expiration = excluded.expiration, value_index = excluded.value_index
                 """)
-        delete = try prepare("DELETE FROM nodes WHERE parent = ? AND name = ?")
-        deleteSubtree = try prepare("DELETE FROM nodes WHERE parent = ?1 OR (parent >= ?2 AND parent < ?3)")
-        insertEvent = try prepare("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
-        trimEvents = try prepare("DELETE FROM events WHERE \"index\" < ?")
-        selectEventRange = try prepare(StateReader.eventRangeSQL)
-        saveState = try prepare(
+        delete = try connection.prepare("DELETE FROM nodes WHERE parent = ? AND name = ?")
+        deleteSubtree = try connection.prepare("DELETE FROM nodes WHERE parent = ?1 OR (parent >= ?2 AND parent < ?3)")
+        insertEvent = try connection.prepare("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
+        trimEvents = try connection.prepare("DELETE FROM events WHERE \"index\" < ?")
+        selectEventRange = try connection.prepare(StateReader.eventRangeSQL)
+        saveState = try connection.prepare(
             """
             UPDATE state SET applied_index = ?, applied_term = ?, applied_time = ?, keys_index = ?, state_hash = ?,
                 cluster_version = ?, history_events = ?, checksum = ?, revision = ?, compacted = ?, change = ?,
                 timeline = coalesce(?, timeline), skipped_from = ?, skipped_until = ?, ttl_clock_offset = ?,
                 forget_entry = ?, forget_up_to = ?, clock_steps = ?
             """)
-        let reader = try StateReader(connection)
-        stored = reader
-        let opened = try reader.stateAndLeases()
+        stored = try StateReader(connection)
+        let opened = try stored.stateAndLeases()
         state = opened.state
         openedLeases = opened.leases
         leasesChecksum = opened.leases.checksum
-        (members, access) = (try reader.members(), try reader.access())
+        (members, access) = (try stored.members(), try stored.access())
         checksum = StateChecksum(members, access)
         frames = connection.countFrames()
         durable = .origin
@@ -170,30 +165,25 @@ package final class StateWriter {
         if isFirstTime, buffer.recording.entries.first?.entry.index == state.applied.index.next {
             history?.record(buffer, from: StateMark(state), to: StateMark(newState), stored: stored)
         }
-        do {
-            try connection.transaction { () throws(StorageError) in
-                try migrate(to: newState.format)
-                for path in buffer.cleared { try clear(path, references) }
-                try putNodes(of: buffer, isFirstTime: isFirstTime, references)
-                for event in buffer.events where event.index >= buffer.oldestEvent { try put(event, references) }
-                if buffer.oldestEvent > 0 {
-                    try values.trim(before: buffer.oldestEvent)
-                    try trimEvents.bind(1, Int64(clamping: buffer.oldestEvent))
-                    try trimEvents.run()
-                }
-                if let members = buffer.members { try put(members) }
-                if let access = buffer.access {
-                    try V2AuthTables.write(access.v2, into: connection)
-                    try V3AuthTables.write(access.v3, into: connection)
-                }
-                if let changes { try mvcc.write(changes) }
-                try saveState.bind(12, buffer.timeline.map { Int64($0) })
-                try put(newState, next, leases: changes?.leasesChecksum ?? leasesChecksum)
-                Failpoint.hit("tree.write.before-commit")
+        try connection.transaction { () throws(StorageError) in
+            try migrate(to: newState.format)
+            for path in buffer.cleared { try clear(path, references) }
+            try putNodes(of: buffer, isFirstTime: isFirstTime, references)
+            for event in buffer.events where event.index >= buffer.oldestEvent { try put(event, references) }
+            if buffer.oldestEvent > 0 {
+                try values.trim(before: buffer.oldestEvent)
+                try trimEvents.bind(1, Int64(clamping: buffer.oldestEvent))
+                try trimEvents.run()
             }
-        } catch {
-            connection.rollBack()
-            throw error
+            if let members = buffer.members { try put(members) }
+            if let access = buffer.access {
+                try V2AuthTables.write(access.v2, into: connection)
+                try V3AuthTables.write(access.v3, into: connection)
+            }
+            if let changes { try mvcc.write(changes) }
+            try saveState.bind(12, buffer.timeline.map { Int64($0) })
+            try put(newState, next, leases: changes?.leasesChecksum ?? leasesChecksum)
+            Failpoint.hit("tree.write.before-commit")
         }
         Failpoint.hit("tree.write.after-commit")
         state = newState
@@ -228,17 +218,12 @@ package final class StateWriter {
         let compacted = min(state.revisions.compacted, revision)
         if isCompacted(upTo: compacted) { return false }
         try requireSpaceForBlockedCheckpoint()
-        do {
-            var next = sweep
-            try connection.transaction { () throws(StorageError) in
-                try next.step(upTo: compacted, maxRows: maxChanges, shouldStop: shouldStop)
-                Failpoint.hit("tree.compact.before-commit")
-            }
-            sweep = next
-        } catch {
-            connection.rollBack()
-            throw error
+        var next = sweep
+        try connection.transaction { () throws(StorageError) in
+            try next.step(upTo: compacted, maxRows: maxChanges, shouldStop: shouldStop)
+            Failpoint.hit("tree.compact.before-commit")
         }
+        sweep = next
         return !isCompacted(upTo: compacted)
     }
 
@@ -314,10 +299,7 @@ package final class StateWriter {
     private func clear(_ path: TreePath, _ references: ValueLog.References) throws(StorageError) {
         try values.clear(path, references)
         try remove(path, references)
-        let (first, end) = StateReader.parentsBelow(path)
-        try deleteSubtree.bind(1, text: path.bytes)
-        try deleteSubtree.bind(2, text: first)
-        try deleteSubtree.bind(3, text: end)
+        try deleteSubtree.bind(subtree: path)
         try deleteSubtree.run()
     }
 
@@ -635,32 +617,27 @@ extension StateWriter {
     /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does not grow
     /// meanwhile. Waiting gains nothing if the list is far too long already, as a large v2 deletion may have left it.
     package func isCompactionAheadOfVacuum() throws(StorageError) -> Bool {
-        let free = try connection.integer("PRAGMA freelist_count")
-        return (1...maxSpareBytes).contains(Int(free ?? 0) * 4096 - maxSpareBytes)
+        (1...maxSpareBytes).contains(try connection.freePageCount() * 4096 - maxSpareBytes)
     }
 
     /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
     package func vacuumStep(isIdle: Bool, maxPages: Int = .max) throws(StorageError) -> Bool {
-        guard let total = try connection.integer("PRAGMA page_count"),
-            let free = try connection.integer("PRAGMA freelist_count")
-        else {
-            return false
-        }
-        bytes = Int(total) * 4096
-        bytesFree = Int(free) * 4096
+        let total = try connection.pageCount()
+        let free = try connection.freePageCount()
+        bytes = total * 4096
+        bytesFree = free * 4096
         let spare = spareBytes(isIdle: isIdle) / 4096
         // Each page that is cut off would have to be saved for the transfer.
-        guard !isFrozen, Int(free) > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
+        guard !isFrozen, free > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }
         guard !Leftovers.hasPages(connection.path) else { return false }
         Failpoint.hit("tree.give-back")
-        try connection.execute("PRAGMA incremental_vacuum(\(min(Int(free) - spare, stepPages, maxPages)))")
+        try connection.execute("PRAGMA incremental_vacuum(\(min(free - spare, stepPages, maxPages)))")
         return true
     }
 
     /// Runs all vacuum steps now, if at least this much space is free in the file. A full disk only ends it early.
     package func vacuum(ifFreeBytesReach threshold: Int) throws(StorageError) {
-        let freePages = try connection.integer("PRAGMA freelist_count")
-        guard Int(freePages ?? 0) * 4096 >= threshold else { return }
+        guard try connection.freePageCount() * 4096 >= threshold else { return }
         do throws(StorageError) {
             var steps = 0
             while try vacuumStep(isIdle: true) {
@@ -736,12 +713,5 @@ extension StateWriter {
         recordCheckpoint(result)
         try StateWriter.seal(connection)
         return true
-    }
-}
-
-extension Connection {
-    package func bytesInUse() throws(StorageError) -> Int {
-        let pages = (try integer("PRAGMA page_count") ?? 0) - (try integer("PRAGMA freelist_count") ?? 0)
-        return Int(pages) * (try pageBytes())
     }
 }

@@ -128,11 +128,8 @@ package struct WriteBuffer: Sendable {
         eventBytes += WriteBuffer.bytes(event)
         // Only the latest events will be stored, so drop the others early.
         if events.count >= 1024, events[events.count / 2].index < oldest {
-            var droppedCount = 0
-            while droppedCount < events.count, events[droppedCount].index < oldest {
-                eventBytes -= WriteBuffer.bytes(events[droppedCount])
-                droppedCount += 1
-            }
+            let droppedCount = events.prefix { $0.index < oldest }.count
+            for event in events[..<droppedCount] { eventBytes -= WriteBuffer.bytes(event) }
             events.removeFirst(droppedCount)
         }
     }

@@ -1,4 +1,5 @@
 import Glibc
+import Synchronization
 
 /// A named point at which a test can kill the process, as `kill -9` would (unoptimized builds only).
 ///
@@ -29,7 +30,7 @@ package enum Failpoint {
 
         private final class ActiveFailpoint: Sendable {
             private let name: String
-            private let counter: FailpointCounter
+            private let remainingHits: Atomic<Int>
             private let sleepMilliseconds: UInt32?
 
             init?() {
@@ -37,7 +38,7 @@ package enum Failpoint {
                 let parts = text.split(separator: ":", maxSplits: 1)
                 name = String(parts[0])
                 sleepMilliseconds = parts.count > 1 && parts[1].hasSuffix("ms") ? UInt32(parts[1].dropLast(2)) : nil
-                counter = FailpointCounter(parts.count > 1 ? Int(parts[1]) ?? 1 : 1)
+                remainingHits = Atomic(parts.count > 1 ? Int(parts[1]) ?? 1 : 1)
             }
 
             func hit(_ hitName: StaticString) {
@@ -49,7 +50,7 @@ package enum Failpoint {
                     }
                     return
                 }
-                guard counter.countDown() else { return }
+                guard remainingHits.subtract(1, ordering: .relaxed).newValue == 0 else { return }
                 kill(getpid(), SIGKILL)
                 // The signal kills the process before this returns.
                 pause()
@@ -57,20 +58,3 @@ package enum Failpoint {
         }
     #endif
 }
-
-#if FAILPOINTS
-    import Synchronization
-
-    private final class FailpointCounter: Sendable {
-        private let remaining: Mutex<Int>
-
-        init(_ count: Int) { remaining = Mutex(count) }
-
-        func countDown() -> Bool {
-            remaining.withLock { remaining in
-                remaining -= 1
-                return remaining == 0
-            }
-        }
-    }
-#endif

@@ -1,5 +1,4 @@
 import Codec
-import History
 import Members
 import Raft
 

@@ -84,32 +84,46 @@ package final class SimulatedDisk {
     package func restore(_ volume: String, _ image: Image) { etclite_disk_restore(volume, image.image) }
 
     /// The file operations that the storage layer uses instead of the real ones.
-    package static let files = FileSystem(
-        stat: { path in
+    package static let files = Files()
+
+    package struct Files: SimulatedFileSystem {
+        package var logFrames = 2048
+
+        package func stat(_ path: String) -> (kind: FileOperations.Kind, size: Int)? {
             switch etclite_disk_kind(path) {
             case 1: (.file, Int(etclite_disk_size(path)))
             case 2: (.directory, 0)
             default: nil
             }
-        },
-        makeDirectory: { etclite_disk_make_directory($0) },
-        names: { directory in
+        }
+
+        package func names(_ directory: String) -> [String] {
             var names: [String] = []
             while let name = etclite_disk_name_in(directory, Int32(names.count)) { names.append(String(cString: name)) }
             return names
-        },
-        remove: { etclite_disk_remove($0) == 0 },
-        rename: { etclite_disk_rename($0, $1) == 0 },
-        synchronize: { etclite_disk_sync($0) == 0 },
-        read: { path, offset, count in
+        }
+
+        package func read(_ path: String, _ offset: Int, _ count: Int) -> [UInt8]? {
             var read: Int64 = -1
             let bytes = [UInt8](unsafeUninitializedCapacity: max(count, 1)) { buffer, initialised in
                 read = etclite_disk_read(path, Int64(offset), buffer.baseAddress, Int64(count))
                 initialised = Int(max(read, 0))
             }
             return read < 0 ? nil : bytes
-        },
-        append: { path, bytes in bytes.withUnsafeBytes { etclite_disk_append(path, $0.baseAddress, Int64($0.count)) == 0 } },
-        overwrite: { path, bytes in bytes.withUnsafeBytes { etclite_disk_overwrite(path, $0.baseAddress, Int64($0.count)) } },
-        freeBytes: { etclite_disk_is_full($0) != 0 ? 0 : nil })
+        }
+
+        package func append(_ path: String, _ bytes: [UInt8]) -> Bool {
+            bytes.withUnsafeBytes { etclite_disk_append(path, $0.baseAddress, Int64($0.count)) == 0 }
+        }
+
+        package func overwrite(_ path: String, _ bytes: [UInt8]) -> Int32 {
+            bytes.withUnsafeBytes { etclite_disk_overwrite(path, $0.baseAddress, Int64($0.count)) }
+        }
+
+        package func makeDirectory(_ path: String) { etclite_disk_make_directory(path) }
+        package func remove(_ path: String) -> Bool { etclite_disk_remove(path) == 0 }
+        package func rename(_ old: String, _ new: String) -> Bool { etclite_disk_rename(old, new) == 0 }
+        package func synchronize(_ path: String) -> Bool { etclite_disk_sync(path) == 0 }
+        package func freeBytes(_ path: String) -> Int? { etclite_disk_is_full(path) != 0 ? 0 : nil }
+    }
 }

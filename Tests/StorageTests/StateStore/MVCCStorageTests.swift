@@ -271,7 +271,7 @@ struct MVCCStorageTests {
         let store = try MVCCFixture(path)
         func countPauses(_ body: () throws -> Void) throws -> Int {
             var count = 0
-            try FileOperations.paced(by: { count += 1 }, body)
+            try DiskPacing.run(pause: { count += 1 }, body)
             return count
         }
         try store.apply(.operation(.put(PutRequest(key: [1], value: Array(repeating: 1, count: 4 << 20)))))
@@ -284,7 +284,7 @@ struct MVCCStorageTests {
         let store = try MVCCFixture(path)
         try store.apply(.operation(.put(PutRequest(key: [1], value: Array(repeating: 1, count: 4 << 20)))))
         var syncs = 0
-        _ = try FileOperations.paced(by: { syncs += 1 }, isBehind: { true }, { try store.fixture.flush() })
+        _ = try DiskPacing.run(pause: { syncs += 1 }, isBehind: { true }, { try store.fixture.flush() })
         #expect(syncs == 0)
     }
 

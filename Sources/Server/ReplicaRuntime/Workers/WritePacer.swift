@@ -45,7 +45,7 @@ package enum WritePacer {
     package static func run<Value, Failure>(backlog: @escaping () -> Double = { 0 }, _ body: () throws(Failure) -> Value)
         throws(Failure) -> Value
     {
-        try FileOperations.paced(by: { pause(backlog: backlog()) }, isBehind: { backlog() >= 1 }, body)
+        try DiskPacing.run(pause: { pause(backlog: backlog()) }, isBehind: { backlog() >= 1 }, body)
     }
 
     private static func pause(backlog: Double) {

@@ -1,13 +1,8 @@
 import MVCC
+import SQLite
 import StorageFiles
 
-/// A column of a stored row.
-enum StoredValue: Equatable {
-    case null
-    case integer(Int64)
-    case text([UInt8])
-    case blob([UInt8])
-
+extension SQLValue {
     var integer: Int64? { if case .integer(let number) = self { number } else { nil } }
 
     var bytes: [UInt8] {
@@ -17,7 +12,7 @@ enum StoredValue: Equatable {
         }
     }
 
-    fileprivate func precedes(_ other: StoredValue) -> Bool {
+    fileprivate func precedes(_ other: SQLValue) -> Bool {
         if let integer, let later = other.integer { return integer < later }
         return bytes.compareBytes(to: other.bytes) < 0
     }
@@ -26,7 +21,7 @@ enum StoredValue: Equatable {
 /// Reads the rows of a table in key order, and steps over pages that are unreadable (sqlite.org/fileformat2.html#b_tree_pages).
 final class BTreeWalker {
     /// Receives each row, and nil wherever rows may be missing. An `INTEGER PRIMARY KEY` must be the table's first column.
-    typealias Visitor = ([StoredValue]?) throws(StorageError) -> Void
+    typealias Visitor = ([SQLValue]?) throws(StorageError) -> Void
 
     private let file: PageFile
     /// Each page belongs to one place, so a second visit means a cycle.
@@ -52,7 +47,7 @@ final class BTreeWalker {
     /// one row lay between each two children.
     private func walkChildren(ofLost parent: UInt32, depth: Int, _ body: Visitor) throws(StorageError) {
         let (numbers, isComplete) = file.children(of: parent)
-        let children = numbers.compactMap { number -> (number: UInt32, key: [StoredValue], hasRowIDs: Bool)? in
+        let children = numbers.compactMap { number -> (number: UInt32, key: [SQLValue], hasRowIDs: Bool)? in
             guard let page = BTreePage(file, number), let cell = page.cells.first else { return nil }
             var cursor = RecordCursor(page.bytes, at: page.isLeaf ? cell : cell + 4)
             if page.hasRowIDs, page.isLeaf { _ = cursor.varint() }
@@ -68,7 +63,7 @@ final class BTreeWalker {
     }
 
     /// Nil if the cell is malformed or one of its overflow pages is unreadable.
-    private func row(_ page: BTreePage, _ cell: Int, isPeeking: Bool) -> [StoredValue]? {
+    private func row(_ page: BTreePage, _ cell: Int, isPeeking: Bool) -> [SQLValue]? {
         var cursor = RecordCursor(page.bytes, at: page.isLeaf ? cell : cell + 4)
         guard let size = cursor.varint().map(Int.init), size >= 0, let rowID = page.hasRowIDs ? cursor.varint() : 0,
             var payload = cursor.take(page.localBytes(of: size))
@@ -142,10 +137,10 @@ private struct RecordCursor {
         return Array(bytes[offset - count..<offset])
     }
 
-    static func decode(_ payload: [UInt8]) -> [StoredValue]? {
+    static func decode(_ payload: [UInt8]) -> [SQLValue]? {
         var header = RecordCursor(payload, at: 0)
         guard let end = header.varint().map(Int.init), (0...payload.count).contains(end) else { return nil }
-        var (body, values) = (RecordCursor(payload, at: end), [StoredValue]())
+        var (body, values) = (RecordCursor(payload, at: end), [SQLValue]())
         while header.offset < end {
             guard let type = header.varint().map(Int.init), let value = body.value(ofType: type) else { return nil }
             values.append(value)
@@ -154,7 +149,7 @@ private struct RecordCursor {
     }
 
     /// No table has floating-point columns.
-    private mutating func value(ofType type: Int) -> StoredValue? {
+    private mutating func value(ofType type: Int) -> SQLValue? {
         switch type {
         case 0: .null
         case 1...6:

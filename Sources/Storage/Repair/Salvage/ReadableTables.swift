@@ -5,8 +5,8 @@ import StorageFiles
 final class ReadableTables {
     /// A place where rows may be missing, between two readable rows. Nil stands for an end of the table.
     struct Gap {
-        let after: [StoredValue]?
-        var before: [StoredValue]?
+        let after: [SQLValue]?
+        var before: [SQLValue]?
     }
 
     /// Has an open transaction that is never committed.
@@ -14,7 +14,7 @@ final class ReadableTables {
     /// The `FormatVersion` of the file; 1 if that is unreadable, and `schema_migrations` then has a gap.
     let format: Int
     /// The row of the table `backup`, if the file is a backup.
-    private(set) var manifest: [StoredValue]?
+    private(set) var manifest: [SQLValue]?
     private(set) var corruptPages: [UInt32] = []
     /// Whether any table has a readable row.
     private(set) var hasRows = false
@@ -56,41 +56,19 @@ final class ReadableTables {
 
     func isComplete(_ tables: String...) -> Bool { tables.allSatisfy { gaps(in: $0).isEmpty } }
 
-    func execute(_ sql: String) throws(StorageError) { try connection.execute(sql) }
-
-    /// Nil stands for NULL.
-    func integer(_ sql: String) throws(StorageError) -> Int64? {
-        try connection.integer(sql)
-    }
-
-    func forEachRow(_ sql: String, _ body: (Statement) throws(StorageError) -> Void) throws(StorageError) {
-        let rows = try connection.prepare(sql)
-        defer { rows.reset() }
-        while try rows.step() { try body(rows) }
-    }
-
     private var statements: [String: Statement] = [:]
 
     /// Runs a statement that is prepared only once.
-    func run(_ sql: String, _ values: [StoredValue]) throws(StorageError) {
+    func run(_ sql: String, _ values: [SQLValue]) throws(StorageError) {
         let statement = if let prepared = statements[sql] { prepared } else { try connection.prepare(sql) }
         statements[sql] = statement
-        for (position, value) in zip(Int32(1)..., values) {
-            switch value {
-            case .null: try statement.bindNull(position)
-            case .integer(let number): try statement.bind(position, number)
-            case .text(let bytes): try statement.bind(position, text: bytes)
-            case .blob(let bytes): try statement.bind(position, blob: bytes)
-            }
-        }
-        try statement.run()
+        try statement.run(values)
     }
 
     private func copy(_ table: String, _ root: UInt32, _ walker: BTreeWalker, onRow: () -> Void) throws(StorageError) {
-        var columns: [String] = []
-        try forEachRow("PRAGMA table_info(\(table))") { columns.append($0.text(1)) }
+        let columns = try connection.prepare("PRAGMA table_info(\(table))").mapRows { $0.text(1) }
         let sql = "INSERT INTO \(table) VALUES (\(columns.map { _ in "?" }.joined(separator: ",")))"
-        var (gaps, last, isInGap): ([Gap], [StoredValue]?, Bool) = ([], nil, false)
+        var (gaps, last, isInGap): ([Gap], [SQLValue]?, Bool) = ([], nil, false)
         try walker.walk(root) { (row) throws(StorageError) in
             onRow()
             guard let row, row.count == columns.count, try insert(row, sql) else {
@@ -105,7 +83,7 @@ final class ReadableTables {
     }
 
     /// Returns false if the row does not fit the table, as when the file mixes pages of two transactions.
-    private func insert(_ row: [StoredValue], _ sql: String) throws(StorageError) -> Bool {
+    private func insert(_ row: [SQLValue], _ sql: String) throws(StorageError) -> Bool {
         do { try run(sql, row) } catch {
             // SQLITE_CONSTRAINT, SQLITE_MISMATCH
             guard case .sqlite(let result) = error, [19, 20].contains(result.code) else { throw error }

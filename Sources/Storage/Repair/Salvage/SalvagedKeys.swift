@@ -14,7 +14,7 @@ final class SalvagedKeys {
     init(_ tables: ReadableTables) throws(StorageError) {
         self.tables = tables
         // The columns of `salvaged` are those of a segment's `changes`; `value` is NULL while it is unknown.
-        try tables.execute(
+        try tables.connection.execute(
             """
             CREATE TABLE salvaged(api, key, created, modified, version, expiry, sum, value, UNIQUE (api, key));
             CREATE TABLE lost(api, key, reason, PRIMARY KEY (api, key)) WITHOUT ROWID;
@@ -26,14 +26,14 @@ final class SalvagedKeys {
                 FROM newest LEFT JOIN revisions USING (change, key)
             """)
         ranges[.v2] = tables.gaps(in: "nodes").map { gap in
-            func path(_ row: [StoredValue]) -> [UInt8] { Array(row.map(\.bytes).joined(separator: [UInt8(ascii: "/")])) }
+            func path(_ row: [SQLValue]) -> [UInt8] { Array(row.map(\.bytes).joined(separator: [UInt8(ascii: "/")])) }
             return LostRange(space: .v2, after: gap.after.map(path), before: gap.before.map(path))
         }
         ranges[.v3] = tables.gaps(in: "newest").map {
             LostRange(space: .v3, after: $0.after?[0].bytes, before: $0.before?[0].bytes)
         }
         if !tables.isComplete("newest") { try rebuildFromRevisions() }
-        try tables.forEachRow("SELECT path, action IN (5, 6, 7) FROM events WHERE path <> '' ORDER BY \"index\"") {
+        try tables.connection.forEachRow("SELECT path, action IN (5, 6, 7) FROM events WHERE path <> '' ORDER BY \"index\"") {
             (row) throws(StorageError) in try recordName(row.bytes(0), in: .v2, exists: row.integer(1) == 0)
         }
     }
@@ -41,7 +41,7 @@ final class SalvagedKeys {
     /// `revisions` has the last change of every live key. A readable row is known to be the last only if no later row is lost.
     private func rebuildFromRevisions() throws(StorageError) {
         let firstReliable = tables.gaps(in: "revisions").last.map { $0.before?[0].integer ?? .max } ?? .min
-        try tables.forEachRow(
+        try tables.connection.forEachRow(
             """
             SELECT change, key, value, created, revision, version, lease FROM revisions
             WHERE key NOT IN (SELECT key FROM newest) AND key NOT IN (SELECT key FROM deleted) ORDER BY change
@@ -58,7 +58,7 @@ final class SalvagedKeys {
         if tables.isComplete("revisions") { ranges[.v3] = [] }
     }
 
-    private func run(_ sql: String, _ space: KeySpace, _ key: [UInt8], _ more: [StoredValue] = []) throws(StorageError) {
+    private func run(_ sql: String, _ space: KeySpace, _ key: [UInt8], _ more: [SQLValue] = []) throws(StorageError) {
         try tables.run(sql, [.integer(Int64(space.rawValue)), .blob(key)] + more)
     }
 
@@ -66,7 +66,7 @@ final class SalvagedKeys {
 
     /// Forgets everything, for a rebuild from the first log entry.
     func removeAll() throws(StorageError) {
-        try tables.execute("DELETE FROM salvaged; DELETE FROM lost")
+        try tables.connection.execute("DELETE FROM salvaged; DELETE FROM lost")
         ranges = [:]
     }
 
@@ -114,7 +114,8 @@ final class SalvagedKeys {
     private func forEachKey(
         where condition: String, _ body: (KeySpace, [UInt8], KeyState) throws(StorageError) -> Void
     ) throws(StorageError) {
-        try tables.forEachRow("SELECT * FROM salvaged WHERE value IS NOT NULL AND \(condition)") { (row) throws(StorageError) in
+        try tables.connection.forEachRow("SELECT * FROM salvaged WHERE value IS NOT NULL AND \(condition)") {
+            (row) throws(StorageError) in
             let space: KeySpace = row.integer(0) == 2 ? .v2 : .v3
             var state = KeyState(value: row.bytes(7), created: row.integer(2), modified: row.integer(3))
             switch space {
@@ -137,23 +138,20 @@ final class SalvagedKeys {
                 valueSum: StateHash.sum(of: state.value))
         }
         guard hash == expected else { return false }
-        try tables.execute("DELETE FROM lost; DELETE FROM salvaged WHERE value IS NULL")
+        try tables.connection.execute("DELETE FROM lost; DELETE FROM salvaged WHERE value IS NULL")
         ranges = [:]
         return true
     }
 
     /// The leases that keys are attached to.
     func leases() throws(StorageError) -> Set<Int64> {
-        var leases: Set<Int64> = []
-        try tables.forEachRow("SELECT DISTINCT expiry FROM salvaged WHERE api = 3 AND expiry <> 0") {
-            leases.insert($0.integer(0))
-        }
-        return leases
+        let rows = try tables.connection.prepare("SELECT DISTINCT expiry FROM salvaged WHERE api = 3 AND expiry <> 0")
+        return Set(try rows.mapRows { $0.integer(0) })
     }
 
     func write(to target: StateImport, progress: ProgressReport?) throws(StorageError) {
-        try tables.execute("CREATE INDEX salvaged_order ON salvaged(api, modified)")
-        let total = try tables.integer("SELECT count(*) FROM salvaged").map { UInt64(clamping: $0) }
+        try tables.connection.execute("CREATE INDEX salvaged_order ON salvaged(api, modified)")
+        let total = try tables.connection.integer("SELECT count(*) FROM salvaged").map { UInt64(clamping: $0) }
         var count: UInt64 = 0
         // A directory sorts before its children. The MVCC store needs the order of revisions.
         for order in ["api = 2 ORDER BY key", "api = 3 ORDER BY modified"] {
@@ -201,14 +199,15 @@ final class SalvagedKeys {
     }
 
     func markOutdated(lease: Int64) throws(StorageError) {
-        try tables.execute(
+        try tables.connection.execute(
             "INSERT OR IGNORE INTO lost SELECT api, key, 'outdated' FROM salvaged WHERE api = 3 AND expiry = \(lease)")
     }
 
     func losses() throws(StorageError) -> SalvageLosses {
         var losses = SalvageLosses(ranges: KeySpace.allCases.flatMap { ranges[$0] ?? [] })
-        try tables.execute("INSERT OR REPLACE INTO lost SELECT api, key, 'unreadable' FROM salvaged WHERE value IS NULL")
-        try tables.forEachRow("SELECT * FROM lost ORDER BY api, key") { row in
+        try tables.connection.execute(
+            "INSERT OR REPLACE INTO lost SELECT api, key, 'unreadable' FROM salvaged WHERE value IS NULL")
+        try tables.connection.forEachRow("SELECT * FROM lost ORDER BY api, key") { row in
             let reason = LostKey.Reason(rawValue: row.text(2)) ?? .unreadable
             losses.keys.append(LostKey(space: row.integer(0) == 2 ? .v2 : .v3, key: row.bytes(1), reason: reason))
         }

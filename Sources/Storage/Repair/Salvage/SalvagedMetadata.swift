@@ -1,7 +1,6 @@
 import Auth
 import Codec
 import Members
-import SQLite
 import StateStore
 import StorageFiles
 

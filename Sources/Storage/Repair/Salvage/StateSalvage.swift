@@ -53,9 +53,9 @@ package final class StateSalvage {
         progress?("collecting keys", 0, nil)
         keys = try SalvagedKeys(tables)
         let reader = try StateReader(tables.connection)
-        let isVerified = try tables.integer("SELECT checksum FROM state") != nil && (try? reader.state()) != nil
+        let isVerified = try tables.connection.integer("SELECT checksum FROM state") != nil && (try? reader.state()) != nil
         metadata = try SalvagedMetadata(tables, reader, isVerified: isVerified)
-        try tables.execute("UPDATE state SET checksum = NULL")
+        try tables.connection.execute("UPDATE state SET checksum = NULL")
         let stored = try? reader.state()
         (mark, isMarkExact) = (StateMark(stored ?? StateMetadata()), stored != nil)
         metadata.ttlClockOffset = stored?.ttlClockOffset ?? 0
@@ -67,7 +67,7 @@ package final class StateSalvage {
     private func estimateMark() throws(StorageError) {
         func newest(_ columns: (table: String, name: String)...) throws(StorageError) -> Int64 {
             let selects = columns.map { "SELECT max(\"\($0.name)\") AS number FROM \($0.table)" }
-            return try tables.integer("SELECT max(number) FROM (\(selects.joined(separator: " UNION ALL ")))") ?? 0
+            return try tables.connection.integer("SELECT max(number) FROM (\(selects.joined(separator: " UNION ALL ")))") ?? 0
         }
         mark.position.revision = max(1, try newest(("revisions", "revision"), ("newest", "revision")))
         mark.position.keysIndex = UInt64(clamping: try newest(("events", "index"), ("nodes", "modified")))

@@ -1,7 +1,9 @@
 import Codec
+import HistoryStore
 import Raft
 import RaftLog
 import SQLite
+import StateStore
 import StateTransfer
 import StorageFiles
 import V2Store
@@ -42,29 +44,29 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
 /// - Both: positions, the identity, and applying the rest of the log. If the log was never compacted, the whole state is rebuilt
 ///   from it in memory and compared.
 package final class FullVerification {
-    package internal(set) var findings: [Finding] = []
+    package private(set) var findings: [Finding] = []
     /// Observations that are not errors.
-    package internal(set) var notes: [String] = []
-    package internal(set) var entries: UInt64 = 0
-    package internal(set) var nodes: UInt64 = 0
+    package private(set) var notes: [String] = []
+    package private(set) var entries: UInt64 = 0
+    package private(set) var nodes: UInt64 = 0
     /// The number of keys in the MVCC store.
-    package internal(set) var keys: UInt64 = 0
-    package internal(set) var events: UInt64 = 0
-    package internal(set) var applied: Index?
-    package internal(set) var commit: Index?
-    package internal(set) var first: Index?
-    package internal(set) var last: Index?
+    package private(set) var keys: UInt64 = 0
+    package private(set) var events: UInt64 = 0
+    package private(set) var applied: Index?
+    package private(set) var commit: Index?
+    package private(set) var first: Index?
+    package private(set) var last: Index?
     /// Recomputed from the stored nodes and keys.
-    package internal(set) var stateHash: StateHash?
+    package private(set) var stateHash: StateHash?
     /// The number of segments and base snapshots that were checked.
-    package internal(set) var historyFiles = 0
+    package private(set) var historyFiles = 0
     /// Whether replaying the log reproduced the stored state.
-    package internal(set) var isVerifiedByReplay = false
+    package private(set) var isVerifiedByReplay = false
 
-    let directory: DataDirectory
-    let progress: ProgressReport?
+    private let directory: DataDirectory
+    private let progress: ProgressReport?
     /// Further findings would add nothing.
-    static let maxFindings = 50
+    private static let maxFindings = 50
 
     package init(_ directory: DataDirectory, progress: ProgressReport? = nil) {
         self.directory = directory
@@ -109,18 +111,18 @@ package final class FullVerification {
 
     /// Runs one check. An error becomes a finding about `file`, unless it names another file.
     @discardableResult
-    func attempt<Value>(_ file: String, _ body: () throws(StorageError) -> Value) -> Value? {
+    private func attempt<Value>(_ file: String, _ body: () throws(StorageError) -> Value) -> Value? {
         do { return try body() } catch {
             report(Finding(error, file: file))
             return nil
         }
     }
 
-    func report(_ finding: Finding) {
+    private func report(_ finding: Finding) {
         if findings.count < FullVerification.maxFindings, !findings.contains(finding) { findings.append(finding) }
     }
 
-    func report(_ file: String, _ location: String, _ problem: String) {
+    private func report(_ file: String, _ location: String, _ problem: String) {
         report(Finding(file: file, location: location, problem: problem))
     }
 
@@ -147,16 +149,12 @@ package final class FullVerification {
         for file in [directory.log, directory.stateDatabase] where !isRunning {
             let wal = file + "-wal"
             guard FileOperations.kind(wal) != nil else { continue }
-            guard
-                let verdict = attempt(
-                    wal,
-                    { () throws(StorageError) in
-                        try FileOperations.requireFile(wal, followLinks: false)
-                        return try WALFile.inspect(wal)
-                    })
-            else { continue }
+            let verdict = attempt(wal) { () throws(StorageError) in
+                try FileOperations.requireFile(wal, followLinks: false)
+                return try WALFile.inspect(wal)
+            }
             switch verdict {
-            case .intact: break
+            case .intact, nil: break
             case .torn(_, let dropped):
                 notes.append("\(wal): \(dropped) frames of an unfinished transaction at the end, which SQLite drops")
             case .corrupted(let location, let reason):
@@ -176,7 +174,7 @@ package final class FullVerification {
     }
 
     /// Runs SQLite's integrity check. Returns true if it passes.
-    func checkStructure(_ connection: Connection, onLostPages: ((String) -> Void)? = nil) -> Bool {
+    private func checkStructure(_ connection: Connection, onLostPages: ((String) -> Void)? = nil) -> Bool {
         progress?("checking the structure of \(connection.path)", 0, nil)
         let problems = attempt(connection.path) { () throws(StorageError) in
             try connection.integrityProblems(limit: FullVerification.maxFindings, onLostPages: onLostPages)
@@ -186,10 +184,233 @@ package final class FullVerification {
         return problems.isEmpty
     }
 
-    func checkSchema(_ connection: Connection, _ catalogue: [Migration], allowing: Set<String> = []) {
+    private func checkSchema(_ connection: Connection, _ catalogue: [Migration], allowing: Set<String> = []) {
         let difference = attempt(connection.path) { () throws(StorageError) in
             try Schema.compare(connection, catalogue, allowing: allowing)
         }
         for name in difference?.extra ?? [] { report(connection.path, "the schema, \(name)", "no migration creates it") }
+    }
+
+    /// Returns true if the whole log is readable and valid.
+    private func checkLog(_ connection: Connection) -> Bool {
+        // A crash during creation may leave the table that preallocates the WAL. It is harmless.
+        checkSchema(connection, Schema.log, allowing: ["table growth"])
+        guard checkStructure(connection) else { return false }
+        let file = connection.path
+        let findingsBefore = findings.count
+        attempt(file) { () throws(StorageError) in
+            let log = try LogContents(connection)
+            let chain = try verifyChain(log)
+            first = chain.entries == 0 ? nil : log.compactionPoint.position.index.next
+            (entries, last, commit) = (chain.entries, chain.tail.position.index, log.hardState.commit)
+            for finding in chain.findings { report(finding) }
+            let compacted = log.compactionPoint.position.index
+            let staleRows = try connection.integer("SELECT count(*) FROM log WHERE \"index\" <= \(compacted.value)") ?? 0
+            if staleRows > 0 {
+                report(file, "table log", "\(staleRows) entries remain at or before the compaction point \(compacted)")
+            }
+            try log.requireHardState(consistentWith: chain.tail)
+        }
+        return findings.count == findingsBefore
+    }
+
+    private struct Chain {
+        var tail: ChainLink
+        var entries: UInt64 = 0
+        var findings: [Finding] = []
+    }
+
+    private func verifyChain(_ log: LogContents) throws(StorageError) -> Chain {
+        var chain = Chain(tail: log.compactionPoint)
+        try log.visit(from: log.compactionPoint) { (entry: LogEntry, checksum: UInt32) throws(StorageError) in
+            chain.tail = ChainLink(position: entry.position, checksum: checksum)
+            chain.entries += 1
+            if let problem = FullVerification.problem(entry.payload), chain.findings.count < FullVerification.maxFindings {
+                chain.findings.append(
+                    Finding(file: directory.log, location: "table log, index \(entry.index)", problem: problem))
+            }
+            if chain.entries % 10_000 == 0 { progress?("checking the checksum chain", chain.entries, nil) }
+            return true
+        }
+        return chain
+    }
+
+    /// The reason why a member could not apply the entry; nil if it can.
+    private static func problem(_ payload: EntryPayload) -> String? {
+        switch EntryKind(rawValue: payload.kind) {
+        case .empty: return nil
+        case .keys:
+            guard let command = CommandCodec.decode(payload) else { return "a v2 entry in an unknown format" }
+            return command.path.isClean ? nil : "its path is not clean: \(command.path.text)"
+        case .membership:
+            return MembershipCodec.decode(payload) == nil ? "a membership entry in an unknown format" : nil
+        case .v2Auth: return V2AuthCodec.decode(payload) == nil ? "a v2Auth entry in an unknown format" : nil
+        case .mvcc: return MVCCCodec.decode(payload) == nil ? "a v3 entry in an unknown format" : nil
+        case .clock: return ClockCodec.decode(payload) == nil ? "a clock entry in an unknown format" : nil
+        case .v3Auth: return V3AuthCodec.decode(payload) == nil ? "a v3Auth entry in an unknown format" : nil
+        case nil: return "unknown entry kind \(payload.kind)"
+        }
+    }
+
+    /// Returns true if the state database is readable and consistent with its own metadata.
+    private func checkState(_ connection: Connection) -> Bool {
+        checkSchema(connection, Schema.state)
+        let leftovers = Leftovers()
+        guard checkStructure(connection, onLostPages: { leftovers.pages = $0 }) else { return false }
+        let findingsBefore = findings.count
+        attempt(directory.stateDatabase) { () throws(StorageError) in
+            let reader = try StateReader(connection)
+            let state = try reader.state()
+            applied = state.applied.index
+            try checkNodes(reader, state, leftovers)
+            try checkEvents(reader, state)
+            _ = try reader.members()
+        }
+        guard findings.count == findingsBefore else { return false }
+        if let text = leftovers.text { notes.append(text) }
+        return true
+    }
+
+    private func checkNodes(_ reader: StateReader, _ state: StateMetadata, _ leftovers: Leftovers) throws(StorageError) {
+        let file = directory.stateDatabase
+        // Before the summary, which fails at the first missing value and cannot tell how many there are.
+        if let problem = try reader.findMVCCProblem(state, tolerating: leftovers) {
+            report(file, "tables newest, deleted and revisions", problem)
+        }
+        let progress = progress
+        let summary = try StateSummary(reader) { progress?("checking the state database", UInt64($0), nil) }
+        nodes = UInt64(summary.nodes)
+        keys = UInt64(summary.keys)
+        stateHash = summary.hash
+        for orphan in summary.orphans {
+            report(file, "table nodes, \(orphan.text)", "its parent is missing or not a directory")
+        }
+        if summary.hash != state.hash {
+            report(
+                file, "table state, state_hash",
+                "the stored hash is \(state.hash.hex), but the nodes and keys hash to \(summary.hash.hex)")
+        }
+        var problems: [Finding] = []
+        try reader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
+            if let problem = FullVerification.problem(path, node, index: state.keysIndex) {
+                problems.append(Finding(file: file, location: "table nodes, \(path.text)", problem: problem))
+            }
+            return problems.count < FullVerification.maxFindings
+        }
+        for problem in problems { report(problem) }
+        if let problem = try ValueLog.findProblem(reader, tolerating: leftovers) { report(file, "table change_values", problem) }
+    }
+
+    /// The reason why no store at the v2 index `index` can hold this node; nil if there is none.
+    static func problem(_ path: TreePath, _ node: TreeNode, index: UInt64) -> String? {
+        if path.isRoot || !path.isClean || path.name.contains(UInt8(ascii: "/")) { return "its path is not clean" }
+        if node.isDirectory, !node.value.isEmpty { return "a directory with a value" }
+        if node.created > node.modified { return "modified index \(node.modified) is below created index \(node.created)" }
+        if node.modified > index { return "modified index \(node.modified) is above the v2 index \(index)" }
+        return nil
+    }
+
+    private func checkEvents(_ reader: StateReader, _ state: StateMetadata) throws(StorageError) {
+        events = UInt64(max(try reader.eventRange().count, 0))
+        if let problem = try reader.findEventProblem(state) { report(directory.stateDatabase, "table events", problem) }
+        try reader.events(from: 0) { event in
+            if event.path.isClean { return true }
+            report(directory.stateDatabase, "table events, index \(event.index)", "its path is not clean")
+            return false
+        }
+    }
+
+    /// Checks the log and the state database against each other. A missing state database is rebuilt from the log.
+    private func checkConsistency(_ logConnection: Connection, _ stateConnection: Connection?) throws(StorageError) {
+        let reader = try DirectoryReader(directory, stateConnection: stateConnection, logConnection: logConnection)
+        if !reader.hasStateDatabase { notes.append("\(directory.stateDatabase) is missing; a server rebuilds it from the log") }
+        let identity = reader.log.identity
+        let start = try reader.stateReader.state()
+        let current = try reader.currentState(progress)
+        if current.applied != start.applied {
+            notes.append(
+                "entries \(start.applied.index.next) to \(current.applied.index) are not in the state database yet; a server applies them at start-up"
+            )
+        }
+        if let tail = reader.uncommittedTail { notes.append("\(tail): checked, but not applied") }
+        let isMember = current.members.contains { $0.id == identity.member && !$0.isRemoved }
+        // The entry that adds a joining member may be in the uncommitted tail.
+        let mayBeJoining = reader.uncommittedTail != nil && !current.members.contains { $0.id == identity.member }
+        if !isMember, !mayBeJoining, !current.members.isEmpty {
+            report(directory.log, "table identity, member_id", "\(identity.member) is not one of the cluster's members")
+        }
+        guard reader.hasStateDatabase, reader.log.compactionPoint == .origin else { return }
+        try verifyByReplay(reader, start)
+    }
+
+    private func verifyByReplay(_ reader: DirectoryReader, _ state: StateMetadata) throws(StorageError) {
+        let store = try StateWriter(":memory:", maxV2Events: reader.maxV2Events)
+        let model = try store.reader()
+        let applier = try StateMachine(reader: model, maxV2Events: reader.maxV2Events)
+        try LogReplay.run(reader.log, applier, into: store, upTo: state.applied.index, progress: progress)
+        guard store.state == state else {
+            return report(
+                directory.stateDatabase, "table state", "replaying the log gives \(store.state), but the stored state is \(state)"
+            )
+        }
+        guard try model.members() == reader.stateReader.members() else {
+            return report(directory.stateDatabase, "table members", "the members differ from those in the log")
+        }
+        // A file written before the history had a size limit may retain more events.
+        guard let stored = try reader.stateReader.oldestEvent() else {
+            isVerifiedByReplay = true
+            return
+        }
+        guard let replayed = try model.oldestEvent() else {
+            return report(directory.stateDatabase, "table events", "events are stored, but replaying the log retains none")
+        }
+        let oldest = max(stored, replayed)
+        var expected: [UInt64: Event] = [:]
+        try model.events(from: oldest) { event in
+            expected[event.index] = event
+            return true
+        }
+        var mismatchIndex: UInt64?
+        try reader.stateReader.events(from: oldest) { event in
+            if expected[event.index] != event { mismatchIndex = event.index }
+            return mismatchIndex == nil
+        }
+        if let mismatchIndex {
+            return report(directory.stateDatabase, "table events, index \(mismatchIndex)", "the event differs from the log")
+        }
+        isVerifiedByReplay = true
+    }
+
+    /// Verifies the pages of each segment, the keys of each base snapshot, and that the files form one history.
+    private func checkHistory(cluster: ClusterID?) {
+        let opened = attempt(directory.history) { () throws(StorageError) in try HistoryDirectory(of: directory, cluster: cluster)
+        }
+        guard let history = opened else { return }
+        for file in history.unreadable { report(Finding(file.error, file: directory.history + "/" + file.file.name)) }
+        let isRunning = directory.lockHolder != .unlocked
+        func check(_ path: String, _ body: () throws(StorageError) -> Void) {
+            progress?("checking the history files", UInt64(historyFiles), UInt64(history.segments.count + history.bases.count))
+            historyFiles += 1
+            do { try body() } catch {
+                // A server removes old files at any time.
+                if !isRunning || FileOperations.exists(path) { report(Finding(error, file: path)) }
+            }
+        }
+        // A long read of an open segment would block its writer, and so cause a gap.
+        for item in history.segments where !isRunning || !item.header.file.isOpen {
+            check(directory.history + "/" + item.header.file.name) { () throws(StorageError) in try item.open().verify() }
+        }
+        for base in history.bases { check(base.path) { () throws(StorageError) in try base.verify() } }
+        for gap in history.gaps { notes.append("the history lacks the entries \(gap.start.index + 1) to \(gap.end.index)") }
+    }
+}
+
+extension TreePath {
+    /// Whether every segment is preceded by a slash, and none is empty, `.` or `..`.
+    var isClean: Bool {
+        if bytes.isEmpty { return true }
+        let segments = bytes.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
+        return segments.first?.isEmpty == true
+            && segments.dropFirst().allSatisfy { !$0.isEmpty && !$0.elementsEqual(".".utf8) && !$0.elementsEqual("..".utf8) }
     }
 }

@@ -12,31 +12,18 @@ enum V2AuthTables {
         let user = try connection.prepare("INSERT INTO v2_users VALUES (?, ?, ?)")
         let grant = try connection.prepare("INSERT INTO v2_user_roles VALUES (?, ?, ?)")
         for item in access.users {
-            try user.bind(1, text: item.name)
-            try user.bind(2, text: item.password)
-            try user.bind(3, item.roles == nil ? 0 : 1)
-            try user.run()
+            try user.run([.text(item.name), .text(item.password), .flag(item.roles != nil)])
             for (position, role) in (item.roles ?? []).enumerated() {
-                try grant.bind(1, text: item.name)
-                try grant.bind(2, Int64(position))
-                try grant.bind(3, text: role)
-                try grant.run()
+                try grant.run([.text(item.name), .integer(Int64(position)), .text(role)])
             }
         }
         let role = try connection.prepare("INSERT INTO v2_roles VALUES (?, ?, ?)")
         let pattern = try connection.prepare("INSERT INTO v2_role_permissions VALUES (?, ?, ?, ?)")
         for item in access.roles {
-            try role.bind(1, text: item.name)
-            try role.bind(2, item.permissions.read == nil ? 0 : 1)
-            try role.bind(3, item.permissions.write == nil ? 0 : 1)
-            try role.run()
+            try role.run([.text(item.name), .flag(item.permissions.read != nil), .flag(item.permissions.write != nil)])
             for (permissionType, patterns) in [("read", item.permissions.read), ("write", item.permissions.write)] {
                 for (position, text) in (patterns ?? []).enumerated() {
-                    try pattern.bind(1, text: item.name)
-                    try pattern.bind(2, text: permissionType)
-                    try pattern.bind(3, Int64(position))
-                    try pattern.bind(4, text: text)
-                    try pattern.run()
+                    try pattern.run([.text(item.name), .string(permissionType), .integer(Int64(position)), .text(text)])
                 }
             }
         }
@@ -48,10 +35,9 @@ enum V2AuthTables {
         try connection.forEachRow("SELECT user, role FROM v2_user_roles ORDER BY user, position") { row in
             granted[row.bytes(0), default: []].append(row.bytes(1))
         }
-        var users: [User] = []
-        try connection.forEachRow("SELECT name, password, has_roles FROM v2_users") { row in
+        let users = try connection.prepare("SELECT name, password, has_roles FROM v2_users").mapRows { row in
             let name = row.bytes(0)
-            users.append(User(name: name, password: row.bytes(1), roles: row.integer(2) == 0 ? nil : granted[name] ?? []))
+            return User(name: name, password: row.bytes(1), roles: row.integer(2) == 0 ? nil : granted[name] ?? [])
         }
         var patterns: [AuthName: Permissions] = [:]
         try connection.forEachRow("SELECT role, type, pattern FROM v2_role_permissions ORDER BY role, type, position") { row in
@@ -59,12 +45,11 @@ enum V2AuthTables {
             if row.text(1) == "read" { permissions.read?.append(row.bytes(2)) } else { permissions.write?.append(row.bytes(2)) }
             patterns[row.bytes(0)] = permissions
         }
-        var roles: [Role] = []
-        try connection.forEachRow("SELECT name, has_read, has_write FROM v2_roles") { row in
+        let roles = try connection.prepare("SELECT name, has_read, has_write FROM v2_roles").mapRows { row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
             if row.integer(1) == 0 { permissions.read = nil }
             if row.integer(2) == 0 { permissions.write = nil }
-            roles.append(Role(name: row.bytes(0), permissions: permissions))
+            return Role(name: row.bytes(0), permissions: permissions)
         }
         return V2AuthStore(isEnabled: isEnabled, users: users, roles: roles)
     }

@@ -17,20 +17,15 @@ enum V3AuthTables {
         let user = try connection.prepare("INSERT INTO v3_users VALUES (?, ?)")
         let userRole = try connection.prepare("INSERT INTO v3_user_roles VALUES (?, ?)")
         for item in access.users {
-            try user.bind(1, text: item.name)
-            if let password = item.password { try user.bind(2, text: password) } else { try user.bindNull(2) }
-            try user.run()
+            try user.run([.text(item.name), item.password.map(SQLValue.text) ?? .null])
             for role in item.roles {
-                try userRole.bind(1, text: item.name)
-                try userRole.bind(2, text: role)
-                try userRole.run()
+                try userRole.run([.text(item.name), .text(role)])
             }
         }
         let role = try connection.prepare("INSERT INTO v3_roles VALUES (?)")
         let grant = try connection.prepare("INSERT INTO v3_role_permissions VALUES (?, ?, ?, ?, ?)")
         for item in access.roles {
-            try role.bind(1, text: item.name)
-            try role.run()
+            try role.run([.text(item.name)])
             for (position, granted) in item.grants.enumerated() {
                 try grant.bind(1, text: item.name)
                 try grant.bind(2, Int64(position))
@@ -53,10 +48,9 @@ enum V3AuthTables {
         try connection.forEachRow("SELECT user, role FROM v3_user_roles ORDER BY user, role") { row in
             granted[row.bytes(0), default: []].append(row.bytes(1))
         }
-        var users: [V3User] = []
-        try connection.forEachRow("SELECT name, password FROM v3_users") { row in
+        let users = try connection.prepare("SELECT name, password FROM v3_users").mapRows { row in
             let name = row.bytes(0)
-            users.append(V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? []))
+            return V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? [])
         }
         var grants: [AuthName: [RangePermission]] = [:]
         try connection.forEachRow("SELECT role, type, key, range_end FROM v3_role_permissions ORDER BY role, position") {
@@ -66,9 +60,8 @@ enum V3AuthTables {
             grants[row.bytes(0), default: []].append(
                 RangePermission(permissionType, KeyRange(key: row.bytes(2), rangeEnd: row.bytes(3))))
         }
-        var roles: [V3Role] = []
-        try connection.forEachRow("SELECT name FROM v3_roles") { row in
-            roles.append(V3Role(name: row.bytes(0), grants: grants[row.bytes(0)] ?? []))
+        let roles = try connection.prepare("SELECT name FROM v3_roles").mapRows { row in
+            V3Role(name: row.bytes(0), grants: grants[row.bytes(0)] ?? [])
         }
         return V3AuthStore(isEnabled: isEnabled, revision: revision, users: users, roles: roles)
     }

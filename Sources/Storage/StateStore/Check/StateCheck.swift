@@ -1,5 +1,6 @@
 import SQLite
 import StorageFiles
+import V2Store
 
 /// Decides whether a copy of the state is sound: its pages have their checksums, its keys add up to its state hash, and its
 /// tables agree with each other.
@@ -61,5 +62,114 @@ package enum StateCheck {
         let (state, summary) = (try reader.state(), try StateSummary(reader, readsLongValues: false))
         try summary.require(state, file: reader.connection.path)
         return (state, summary)
+    }
+}
+
+/// Applying an entry increments revisions and versions, so a stored one must be far from overflowing.
+private let maxCounter = Int64.max / 4 * 3
+
+extension StateReader {
+    /// Describes the first inconsistency among the MVCC tables; nil if there is none. The state hash covers the latest states.
+    package func findMVCCProblem(_ state: StateMetadata, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> String? {
+        let row = try integers(
+            """
+            SELECT (SELECT count(*) FROM newest), (SELECT count(*) FROM deleted),
+                (SELECT count(*) FROM deleted WHERE key IN (SELECT key FROM newest)),
+                (SELECT count(*) FROM newest WHERE lease <> 0 AND lease NOT IN (SELECT id FROM leases)),
+                (SELECT count(*) FROM newest WHERE version NOT BETWEEN 1 AND \(maxCounter) OR created < 0 OR revision < 0)
+            """, columns: 5)
+        guard row.count == 5 else { return "the consistency query returned no result" }
+        let counters = state.revisions
+        let scan = try RevisionScan(connection, compacted: counters.compacted)
+        if let invalid = [counters.current, counters.compacted, counters.change].first(where: { $0 < 0 || $0 > maxCounter }) {
+            return "the counter \(invalid) is out of range"
+        }
+        if scan.last.revision > counters.current || scan.last.change > counters.change {
+            return "the tables go up to revision \(scan.last.revision) and change \(scan.last.change), "
+                + "but table state only to \(counters.current) and \(counters.change)"
+        }
+        var unlinked = Int64(scan.unlinked.count)
+        if let leftovers, unlinked > 0, !scan.hasPurgedTooFar {
+            leftovers.rows.append("\(exchange(&unlinked, with: 0)) changes are back although a compaction has removed them")
+        }
+        // Leftovers could also be the only sign of a lost link or subtree.
+        let withoutPrevious = leftovers?.isEmpty == false ? try countChangesWithoutPrevious(after: counters.compacted) : 0
+        let problems: [(count: Int64, text: String)] = [
+            (row[0] - scan.live, "keys in newest do not match their change in revisions"),
+            (scan.wrongValues, "long values differ from those that state_hash covers"),
+            (row[1] - scan.deleted, "keys in deleted have no deletion in revisions"),
+            (row[2], "keys are both live and deleted"),
+            (scan.orphans, "changes belong to keys that are neither live nor deleted since"),
+            (withoutPrevious, "changes lack the state that they replaced"),
+            (unlinked, "changes are back although a compaction has removed them"),
+            (scan.unordered, "changes are not in revision order"),
+            (row[3], "keys have a lease that does not exist"),
+            (row[4], "keys have a version or a revision out of range"),
+            (scan.invalidLinks, "changes have an invalid link to an earlier change"),
+            (scan.missing, "changes after the compaction revision are missing"),
+        ]
+        if let problem = problems.first(where: { $0.count != 0 }) { return "\(problem.count) \(problem.text)" }
+        return counters.compacted > counters.current ? "the compaction revision is above the current revision" : nil
+    }
+
+    private func countChangesWithoutPrevious(after revision: Int64) throws(StorageError) -> Int64 {
+        let condition = "revision > \(revision) AND version <> 1 AND previous NOT IN (SELECT change FROM revisions)"
+        return try connection.integer("SELECT count(*) FROM revisions WHERE \(condition)") ?? 0
+    }
+}
+
+/// Counts from one pass over table `revisions`. That table has the values and may not fit in memory, so it is read in row order.
+private struct RevisionScan {
+    /// The rows that equal their key's row in `newest`, and the deletions that `deleted` refers to.
+    private(set) var live: Int64 = 0
+    private(set) var deleted: Int64 = 0
+    private(set) var wrongValues: Int64 = 0
+    /// The rows that compaction has not passed, and that are newer than anything that `newest` and `deleted` know of their key.
+    private(set) var orphans: Int64 = 0
+    /// The superseded rows that compaction has passed. Only a link from a row that it has not reached explains them.
+    private(set) var unlinked: Set<Int64> = []
+    /// Whether compaction claims to have passed a row that is still readable.
+    private(set) var hasPurgedTooFar = false
+    private(set) var unordered: Int64 = 0
+    /// A read at an old revision follows the links, and ends only if each leads backwards.
+    private(set) var invalidLinks: Int64 = 0
+    private(set) var missing: Int64 = 0
+    private(set) var last: (change: Int64, revision: Int64) = (0, 0)
+
+    init(_ connection: Connection, compacted: Int64) throws(StorageError) {
+        let rows = try connection.prepare(
+            """
+            SELECT row.change, row.revision,
+                newest.change = row.change AND newest.revision = row.revision AND newest.created = row.created
+                    AND newest.version = row.version AND row.version <> 0 AND newest.lease = row.lease
+                    AND (newest.sum IS NOT NULL OR newest.value = row.value),
+                deleted.change = row.change AND row.version = 0,
+                coalesce(newest.change, deleted.change, 0) < row.change,
+                row.previous NOT BETWEEN 0 AND row.change - 1 OR row.jump NOT BETWEEN 0 AND row.change - 1
+                    OR row.depth NOT BETWEEN 1 AND \(maxCounter),
+                newest.sum, CASE WHEN newest.change = row.change AND newest.sum IS NOT NULL THEN row.value END,
+                row.previous
+            FROM revisions AS row LEFT JOIN newest ON newest.key = row.key LEFT JOIN deleted ON deleted.key = row.key
+            ORDER BY row.change
+            """)
+        defer { rows.reset() }
+        let purged = try connection.integer("SELECT purged_change FROM state") ?? 0
+        while try rows.step() {
+            let (change, revision) = (rows.integer(0), rows.integer(1))
+            live += rows.integer(2)
+            deleted += rows.integer(3)
+            if change <= purged, revision > compacted { hasPurgedTooFar = true }
+            if change > purged {
+                orphans += rows.integer(4)
+                unlinked.remove(rows.integer(8))
+            } else if rows.integer(2) == 0 {
+                unlinked.insert(change)
+            }
+            invalidLinks += rows.integer(5)
+            if !rows.isNull(7), StateHash.sum(of: rows.bytes(7)) != UInt64(bitPattern: rows.integer(6)) { wrongValues += 1 }
+            if revision < last.revision { unordered += 1 }
+            if last.revision > compacted { missing &+= change &- last.change &- 1 }
+            last = (change, revision)
+        }
     }
 }

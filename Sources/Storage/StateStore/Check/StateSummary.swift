@@ -1,5 +1,4 @@
 import MVCC
-import SQLite
 import StorageFiles
 import V2Store
 
@@ -19,54 +18,43 @@ package struct StateSummary {
     ///   - readsLongValues: False takes the stored checksums of long v3 values, which saves a random read for each.
     ///   - progress: Is called periodically with the number of nodes and keys read so far.
     package init(_ reader: StateReader, readsLongValues: Bool = true, progress: ((Int) -> Void)? = nil) throws(StorageError) {
-        var summary = (nodes: 0, directories: 0, expiring: 0, bytes: 0, hash: StateHash(), orphans: [TreePath]())
         var lastParent: TreePath?
         try reader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
-            summary.nodes += 1
-            summary.directories += node.isDirectory ? 1 : 0
-            summary.expiring += node.expiration == nil ? 0 : 1
-            summary.bytes += node.value.count
-            summary.hash.add(path, node)
+            nodes += 1
+            directories += node.isDirectory ? 1 : 0
+            expiring += node.expiration == nil ? 0 : 1
+            valueBytes += node.value.count
+            hash.add(path, node)
             if let parent = path.parent, parent != lastParent {
                 lastParent = parent
-                if !parent.isRoot, try reader.node(at: parent)?.isDirectory != true, summary.orphans.count < 100 {
-                    summary.orphans.append(path)
+                if !parent.isRoot, try reader.node(at: parent)?.isDirectory != true, orphans.count < 100 {
+                    orphans.append(path)
                 }
             }
-            if summary.nodes % 50_000 == 0 { progress?(summary.nodes) }
+            if nodes % 50_000 == 0 { progress?(nodes) }
             return true
         }
-        (nodes, directories, expiring, valueBytes, hash, orphans) = summary
         if readsLongValues { try addKeys(reader, progress) } else { try addKeysByChecksum(reader) }
     }
 
     private mutating func addKeysByChecksum(_ reader: StateReader) throws(StorageError) {
-        let rows = reader.mvcc
-        let cursor = try rows.makeLiveKeyCursor(KeyRange([], .open), lease: nil)
+        let cursor = try reader.mvcc.makeLiveKeyCursor(KeyRange([], .open), lease: nil)
         defer { cursor.stop() }
         while let cached = try cursor.next(), let state = cached.state {
             keys += 1
-            hash.add(
-                key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-                valueSum: cached.valueSum)
+            hash.add(state, valueSum: cached.valueSum)
         }
     }
 
     private mutating func addKeys(_ reader: StateReader, _ progress: ((Int) -> Void)?) throws(StorageError) {
-        let rows = reader.mvcc
-        var (count, sum) = (0, StateHash())
-        let cursor = try rows.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)
+        let cursor = try reader.mvcc.makeCursor(KeyRange([], .open), withValues: true, withDeleted: false)
         defer { cursor.stop() }
         while let cached = try cursor.next()?.known {
             guard let state = cached.state else { continue }
-            count += 1
-            sum.add(
-                key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-                valueSum: StateHash.sum(of: state.value))
-            if count % 50_000 == 0 { progress?(nodes + count) }
+            keys += 1
+            hash.add(state, valueSum: StateHash.sum(of: state.value))
+            if keys % 50_000 == 0 { progress?(nodes + keys) }
         }
-        keys = count
-        hash.add(sum)
     }
 
     /// Throws if a node is orphaned or the hash differs from the one in `state`.

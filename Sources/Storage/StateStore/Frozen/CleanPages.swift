@@ -28,7 +28,7 @@ package final class CleanPages {
     /// - Parameter connection: Has the `overlay` profile or an empty WAL, and makes no more changes.
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
-        (pageBytes, pageCount) = (try connection.pageBytes(), Int(try connection.integer("PRAGMA page_count") ?? 0))
+        (pageBytes, pageCount) = (try connection.pageBytes(), try connection.pageCount())
         layout = PageLayout(pageBytes: pageBytes)
         usableBytes = pageBytes - PageChecksum.bytes
         free = [UInt64](repeating: 0, count: pageCount / 64 + 1)

@@ -1,6 +1,5 @@
 import Algorithms
 import MVCC
-import SQLite
 import StorageFiles
 
 /// Events from the history, the first revision that is not complete, and the position in it if it is read in pieces.

@@ -135,9 +135,7 @@ package final class BufferedMVCCTable: MVCCTable {
         let before = try read(key)
         let sum = StateHash.sum(of: state.value)
         removeFromHash(of: before.cached)
-        hash.add(
-            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-            valueSum: sum)
+        hash.add(state, valueSum: sum)
         let change = MVCCChange(
             key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease,
             previous: before.cached.change,
@@ -286,5 +284,45 @@ package final class BufferedMVCCTable: MVCCTable {
             guard cache.admitRead(bytes: bytes, areBuffersEmpty: active.isEmpty && frozen == nil) else { return }
         }
         cache.young.set(cached, at: key)
+    }
+}
+
+extension StateHash {
+    mutating func add(_ state: KeyValue, valueSum: UInt64) {
+        add(
+            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+            valueSum: valueSum)
+    }
+}
+
+/// Ranges and old revisions, which this thread reads through a `MergedView` as the read pools do.
+extension BufferedMVCCTable {
+    func withView<Value>(_ body: (MergedView) throws(StorageError) -> Value) throws(StorageError) -> Value {
+        let (value, counts) = try reader.withSnapshot { () throws(StorageError) in
+            let view = MergedView(snapshot(), rows, stored: try rows.counters())
+            return (try body(view), view.counts)
+        }
+        learn(counts)
+        return value
+    }
+
+    package func scan(
+        _ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool
+    ) throws(StorageError) -> KeyRange? {
+        try withView { (view) throws(StorageError) in
+            try view.scan(range, at: revision, isDescending: isDescending, withValues: withValues, body)
+        }
+    }
+
+    package func countSome(in range: KeyRange, at revision: Int64?) throws(StorageError) -> (count: Int64, rest: [KeyRange]) {
+        try withView { (view) throws(StorageError) in try view.countSome(in: range, at: revision) }
+    }
+
+    /// The number of the last change at or before `revision`.
+    func lastChange(upTo revision: Int64) throws(StorageError) -> Int64 {
+        if let change = active.lastChange(upTo: revision) ?? frozen?.lastChange(upTo: revision) { return change }
+        let stored = (frozen?.first ?? active.first) - 1
+        if revision >= storedRevision { return stored }
+        return try rows.lastChange(upTo: revision, among: stored)
     }
 }

@@ -93,8 +93,7 @@ final class MVCCReader {
     /// The change that deleted a key; nil if the key is live, never existed, or its deletion was compacted.
     func deletion(of key: KeyBytes) throws(StorageError) -> Int64? {
         try selectDeletion.bind(1, blob: key.bytes)
-        defer { selectDeletion.reset() }
-        return try selectDeletion.step() ? selectDeletion.integer(0) : nil
+        return try selectDeletion.firstInteger()
     }
 
     func value(of change: Int64) throws(StorageError) -> [UInt8] {
@@ -108,7 +107,7 @@ final class MVCCReader {
     private func missing(_ change: Int64) -> StorageError { Self.missing(change, in: connection.path) }
 
     private static func missing(_ change: Int64, in file: String) -> StorageError {
-        StorageError(extendedCode: 11, message: "change \(change) is missing", file: file, sql: "table revisions")
+        .corrupted(file: file, location: "table revisions", reason: "change \(change) is missing")
     }
 
     /// Reports corruption unless a link leads to a stored change, or is 0.
@@ -202,13 +201,10 @@ final class MVCCReader {
     /// The keys of a lease in order; nil if there is no such lease.
     func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]]? {
         let lease = try connection.prepare("SELECT 1 FROM leases WHERE id = ?")
-        defer { lease.reset() }
         try lease.bind(1, id)
-        guard try lease.step() else { return nil }
+        guard try lease.firstInteger() != nil else { return nil }
         let rows = try selectKeys(ofLease: id, in: KeyRange([], .open))
-        var keys: [[UInt8]] = []
-        while try rows.step() { keys.append(rows.bytes(0)) }
-        return keys
+        return try rows.mapRows { $0.bytes(0) }
     }
 
     private static let rowsOfLease = "newest INDEXED BY newest_lease WHERE lease = ?3 AND lease <> 0"
@@ -219,32 +215,18 @@ final class MVCCReader {
         for order in ["ASC", "DESC"] {
             let row = try connection.prepare("SELECT key FROM \(MVCCReader.rowsOfLease) ORDER BY key \(order) LIMIT 1")
             try row.bind(3, id)
-            if try row.step() { keys.append(KeyBytes(row.bytes(0))) }
-            row.reset()
+            keys += try row.mapRows { KeyBytes($0.bytes(0)) }
         }
         return keys
-    }
-
-    func leases() throws(StorageError) -> [Int64: Int64] {
-        let rows = try connection.prepare("SELECT id, ttl FROM leases")
-        var leases: [Int64: Int64] = [:]
-        while try rows.step() { leases[rows.integer(0)] = rows.integer(1) }
-        return leases
     }
 
     // MARK: Cursors
 
     /// Iterates over the keys of a range in order. Call `next` until it returns nil, or call `stop`.
-    final class RowCursor {
-        private let rows: Statement
-        private let file: String
-        private let withValues: Bool
-
-        fileprivate init(_ rows: Statement, file: String, withValues: Bool) {
-            self.file = file
-            self.rows = rows
-            self.withValues = withValues
-        }
+    struct RowCursor {
+        fileprivate let rows: Statement
+        fileprivate let file: String
+        fileprivate let withValues: Bool
 
         /// Valid until the next call of `next` or `stop`.
         struct Row {
@@ -324,7 +306,7 @@ final class MVCCReader {
         }
         try statement.bind(1, blob: range.start)
         if let end { try statement.bind(2, blob: end) }
-        return RowCursor(statement, file: connection.path, withValues: withValues)
+        return RowCursor(rows: statement, file: connection.path, withValues: withValues)
     }
 
     static func condition(_ range: KeyRange, on key: String = "key") -> (sql: String, end: [UInt8]?) {
@@ -337,8 +319,7 @@ final class MVCCReader {
     /// The number of live keys in a range.
     func count(_ range: KeyRange) throws(StorageError) -> Int64 {
         let row = try statement(&countStatements, range) { "SELECT count(*) FROM newest WHERE \($0)" }
-        defer { row.reset() }
-        return try row.step() ? row.integer(0) : 0
+        return try row.firstInteger() ?? 0
     }
 
     /// The key at a zero-based offset in the range; nil if the range has fewer keys.

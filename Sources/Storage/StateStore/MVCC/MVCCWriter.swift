@@ -11,13 +11,14 @@ final class MVCCWriter {
     private let insertNewest: RowInserter
     private let upsert: RowInserter
     private let delete: Statement
-    private let selectDeletion: Statement
     private let selectAnyDeleted: Statement
     private let insertDeleted: Statement
     private let deleteTombstone: Statement
     private let putLease: Statement
     private let deleteLease: Statement
-    private let checkpoints: LeaseCheckpointRows
+    private let putDeadline: Statement
+    private let deleteDeadline: Statement
+    private let saveClock: Statement
 
     /// The pointers of the buffer being flushed, from its first change on, because their rows are not inserted yet.
     private var bufferPointers: [(depth: Int64, jump: Int64)] = []
@@ -38,13 +39,14 @@ final class MVCCWriter {
                 """)
         selectAnyDeleted = try connection.prepare("SELECT 1 FROM deleted LIMIT 1")
         delete = try connection.prepare("DELETE FROM newest WHERE key = ?")
-        selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
         insertDeleted = try connection.prepare("INSERT OR REPLACE INTO deleted VALUES (?, ?)")
         deleteTombstone = try connection.prepare("DELETE FROM deleted WHERE key = ?")
         putLease = try connection.prepare("INSERT OR REPLACE INTO leases VALUES (?, ?)")
         deleteLease = try connection.prepare("DELETE FROM leases WHERE id = ?")
+        putDeadline = try connection.prepare("INSERT OR REPLACE INTO lease_checkpoints VALUES (?, ?)")
+        deleteDeadline = try connection.prepare("DELETE FROM lease_checkpoints WHERE lease = ?")
+        saveClock = try connection.prepare("UPDATE state SET lease_clock = ?1 WHERE lease_clock < ?1")
         stored = try MVCCReader(connection)
-        checkpoints = try LeaseCheckpointRows(connection)
     }
 
     // MARK: Flushing
@@ -63,7 +65,21 @@ final class MVCCWriter {
             if let seconds { try statement.bind(2, seconds) }
             try statement.run()
         }
-        try checkpoints.write(buffer.leaseCheckpoint)
+        try write(buffer.leaseCheckpoint)
+    }
+
+    /// Writes the table `lease_checkpoints` and the column `state.lease_clock`.
+    private func write(_ change: LeaseCheckpoint) throws(StorageError) {
+        for (lease, deadline) in change.deadlines.sorted(by: { $0.key < $1.key }) {
+            let isReset = deadline == LeaseCheckpoint.reset
+            let statement = isReset ? deleteDeadline : putDeadline
+            try statement.bind(1, lease)
+            if !isReset { try statement.bind(2, deadline) }
+            try statement.run()
+        }
+        guard change.clock > 0 else { return }
+        try saveClock.bind(1, change.clock)
+        try saveClock.run()
     }
 
     /// Writes a tombstone as ordinary deletions, a bounded number at a time. All earlier changes are written, so its keys are exactly
@@ -90,8 +106,7 @@ final class MVCCWriter {
 
     /// Writes consecutive changes, and leaves no row bound but not inserted.
     private func write(_ changes: [MVCCChange], from first: Int64, restartsJumps: Bool = false) throws(StorageError) {
-        hasDeleted = try selectAnyDeleted.step()
-        selectAnyDeleted.reset()
+        hasDeleted = try selectAnyDeleted.firstInteger() != nil
         bufferPointers = []
         bufferStart = first
         // All lookups come first. The history has just read the same pages, and new rows would evict them from the cache.
@@ -122,7 +137,7 @@ final class MVCCWriter {
         // The key is created; if it existed earlier, its chain continues from its deletion. An imported key (`StateImport`) may
         // start at any version.
         if change.version == 1 || previous == MVCCChange.unknown {
-            if previous == MVCCChange.unknown { previous = try deletion(of: change.key) }
+            if previous == MVCCChange.unknown { previous = hasDeleted ? try stored.deletion(of: change.key) ?? 0 : 0 }
             if previous != 0 {
                 try deleteTombstone.bind(1, blob: change.key.bytes)
                 try deleteTombstone.run()
@@ -171,13 +186,6 @@ final class MVCCWriter {
         try insertDeleted.bind(1, blob: key.bytes)
         try insertDeleted.bind(2, number)
         try insertDeleted.run()
-    }
-
-    private func deletion(of key: KeyBytes) throws(StorageError) -> Int64 {
-        guard hasDeleted else { return 0 }
-        try selectDeletion.bind(1, blob: key.bytes)
-        defer { selectDeletion.reset() }
-        return try selectDeletion.step() ? selectDeletion.integer(0) : 0
     }
 
     /// The depth and jump pointer of the change that follows `previous`. If the two preceding jumps are equally long, the new one

@@ -103,9 +103,7 @@ extension MVCCWriteBuffer {
             var count: Int64 = 0
             try visitKeys(ofTombstone: index, stored: stored) { state, cached in
                 count += 1
-                hash.add(
-                    key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
-                    valueSum: cached.valueSum)
+                hash.add(state, valueSum: cached.valueSum)
             }
             // Before the history records a wrong hash.
             try tombstones[index].require(count: count, in: stored.connection)
@@ -118,8 +116,8 @@ extension RangeTombstone {
     /// Reports corruption unless the database has as many keys as were counted when the deletion was applied.
     func require(count: Int64, in connection: Connection) throws(StorageError) {
         guard count != deletion.count else { return }
-        throw StorageError(
-            extendedCode: 11, message: "revision \(deletion.revision) deleted \(deletion.count) keys, but \(count) were found",
-            file: connection.path, sql: "table newest")
+        throw .corrupted(
+            file: connection.path, location: "table newest",
+            reason: "revision \(deletion.revision) deleted \(deletion.count) keys, but \(count) were found")
     }
 }

@@ -17,20 +17,13 @@ package struct BackupRevisions {
 
     package init(backup path: String) throws(StorageError) {
         let reader = try StateReader(path: path, as: .immutable)
-        let rows = reader.mvcc
-        self.rows = rows
+        rows = reader.mvcc
         access = try reader.access()
-        do {
-            let connection = try Connection(path, as: .immutable)
-            defer { connection.close() }
-            var isFound = false
-            try connection.forEachRow("SELECT 1 FROM nodes LIMIT 1") { _ in isFound = true }
-            hasV2Keys = isFound
-        }
+        hasV2Keys = try reader.connection.integer("SELECT 1 FROM nodes LIMIT 1") != nil
         let revisions = try reader.state().revisions
         // etcd can represent skipped revisions only as compacted ones.
         (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))
-        leases = try rows.leases().map { ($0.key, $0.value) }
+        leases = try reader.leaseTTLs().map { ($0.key, $0.value) }
     }
 
     /// Visits the keys of an uncompacted revision in order.
@@ -50,11 +43,9 @@ package struct BackupRevisions {
     /// Visits every uncompacted change in order. For a deletion, only `key` and `modified` are meaningful.
     package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError)
     {
-        var failure: StorageError?
-        try rows.changes(from: 0) { row, state in
-            do throws(StorageError) { try body(state(), row.version == 0) } catch { failure = error }
-            return failure == nil
+        try rows.changes(from: 0) { (row, state) throws(StorageError) in
+            try body(state(), row.version == 0)
+            return true
         }
-        if let failure { throw failure }
     }
 }

@@ -1,5 +1,4 @@
 import MVCC
-import SQLite
 import StorageFiles
 
 /// The one merge of the write buffers with the state database, for the apply thread and the read pools alike.

@@ -1,20 +1,20 @@
+import Codec
 import MVCC
 import SQLite
 import StorageFiles
+import V2Store
 
 /// Reads the MVCC tables on a connection of its own, in short transactions, because a checkpoint waits only briefly for readers.
 ///
 /// Confined to one thread.
 package final class RevisionReader {
     private struct Transaction {
-        let revision: Int64
-        let compacted: Int64
-        let change: Int64
+        let stored: MVCCCounters
         let start: Int64
     }
 
-    let reader: StateReader
-    let rows: MVCCReader
+    private let reader: StateReader
+    private let rows: MVCCReader
     private let now: () -> Int64
     private let isRetained: (Int64) -> Bool
     private var transaction: Transaction?
@@ -51,9 +51,9 @@ package final class RevisionReader {
 
     private var isTransactionOld: Bool { transaction.map { now() - $0.start >= Self.maxTransactionNanoseconds } ?? true }
 
-    /// Returns a young transaction that has reached `revision`. Consecutive reads share one.
-    private func begin(reaching revision: Int64) throws(StorageError) -> Transaction {
-        if let transaction, transaction.revision >= revision, !isTransactionOld { return transaction }
+    /// Returns the counters in a young transaction that has reached `revision`. Consecutive reads share one.
+    private func begin(reaching revision: Int64) throws(StorageError) -> MVCCCounters {
+        if let transaction, transaction.stored.current >= revision, !isTransactionOld { return transaction.stored }
         try endRead()
         try reader.beginRead()
         let stored = try rows.counters()
@@ -62,9 +62,8 @@ package final class RevisionReader {
                 file: reader.connection.path, location: "table state",
                 reason: "its revision is \(stored.current), but revision \(revision) was written to it")
         }
-        let begun = Transaction(revision: stored.current, compacted: stored.compacted, change: stored.change, start: now())
-        transaction = begun
-        return begun
+        transaction = Transaction(stored: stored, start: now())
+        return stored
     }
 
     // MARK: Keys
@@ -77,11 +76,10 @@ package final class RevisionReader {
         let buffers = buffers.flatMap { $0.latestRevision >= revision && !isTransactionOld ? $0 : nil } ?? published.snapshot()
         // A snapshot may have replaced a state that had diverged, and had more revisions.
         guard buffers.latestRevision >= revision else { return (.success(cursor.restart()), BucketCounts()) }
-        let transaction = try begin(reaching: buffers.storedRevision)
+        let stored = try begin(reaching: buffers.storedRevision)
         self.buffers = buffers
         // Asked after the transaction has begun, so that a deletion that it sees has been announced.
-        guard transaction.compacted <= oldest || isRetained(oldest) else { return (.success(cursor.restart()), BucketCounts()) }
-        let stored = MVCCCounters(current: transaction.revision, compacted: transaction.compacted, change: transaction.change)
+        guard stored.compacted <= oldest || isRetained(oldest) else { return (.success(cursor.restart()), BucketCounts()) }
         let deadline = now() + Self.maxTransactionNanoseconds
         let view = MergedView(buffers, rows, stored: stored, clock: now, deadline: deadline)
         return (try cursor.step(view), view.counts)
@@ -100,22 +98,66 @@ package final class RevisionReader {
 
     /// Reads flushed changes in one short transaction. Returns none if a compaction has overtaken the request.
     func changes(_ request: BufferedMVCCTable.RevisionRequest) throws(StorageError) -> RevisionChunk {
-        let transaction = try begin(reaching: request.last)
-        guard let request = request.limited(by: transaction.compacted, isRetained) else { return ([], request.first, nil) }
+        let stored = try begin(reaching: request.last)
+        guard let request = request.limited(by: stored.compacted, isRetained) else { return ([], request.first, nil) }
         var scan = BufferedMVCCTable.RevisionCollector(request)
         let first =
             if let cursor = request.cursor { cursor.change } else {
-                try rows.lastChange(upTo: request.first - 1, among: transaction.change) + 1
+                try rows.lastChange(upTo: request.first - 1, among: stored.change) + 1
             }
-        try scan.read(rows, from: first, upTo: transaction.change) { isTransactionOld }
+        try scan.read(rows, from: first, upTo: stored.change) { isTransactionOld }
         return (scan.events, scan.next ?? request.last + 1, scan.rest)
     }
+}
 
-    // MARK: Prefetching
-
-    /// Reads and discards rows, so that the kernel has their pages when another thread needs them.
-    func prefetch(_ body: (MVCCReader) throws(StorageError) -> Void) throws(StorageError) {
-        _ = try begin(reaching: 0)
-        try body(rows)
+/// Loads pages into the kernel's cache before the apply thread or the flush thread needs them. No result depends on it.
+extension RevisionReader {
+    /// Loads what applying and flushing an entry will read. The entry need not be committed, or even valid.
+    package func prefetch(for payload: EntryPayload) throws(StorageError) {
+        if payload.kind == EntryKind.keys.rawValue { return try prefetch(TreePath(clean: payload.path)) }
+        guard case .operation(let operation) = MVCCCodec.decode(payload) else { return }
+        var keys: [[UInt8]] = []
+        operation.visitRanges { range, _ in
+            if keys.count < Self.maxKeysPerEntry, keys.last != range.start { keys.append(range.start) }
+        }
+        for key in keys { try prefetch(KeyBytes(key)) }
     }
+
+    private static let maxKeysPerEntry = 256
+
+    package func prefetch(_ path: TreePath) throws(StorageError) {
+        _ = try begin(reaching: 0)
+        _ = try reader.node(at: path)
+    }
+
+    /// Loads the first keys of a range, without their long values.
+    package func prefetch(_ count: Int, keysOf range: KeyRange) throws(StorageError) {
+        _ = try begin(reaching: 0)
+        _ = try rows.key(atOffset: Int64(count), in: range)
+    }
+
+    private func prefetch(_ key: KeyBytes) throws(StorageError) {
+        _ = try begin(reaching: 0)
+        guard let latest = try rows.newest(key), let state = latest.state else {
+            _ = try rows.deletion(of: key)
+            return
+        }
+        // Watchers need the previous value, and the flush needs the pointers in the same row.
+        _ = try rows.value(of: latest.change)
+        // As in `MVCCWriter.pointers(after:)`. The version is the depth unless the key was deleted once.
+        guard state.version < .max / 2, MVCCWriter.jumpDepth(state.version + 1) != state.version,
+            let jump = try rows.pointers(of: latest.change)?.jump, jump != 0
+        else { return }
+        _ = try rows.pointers(of: jump)
+    }
+}
+
+/// `@unchecked Sendable`: a cursor has one owner at a time. The caller of a step uses only its constants until the page arrives.
+extension ReadCursor: @unchecked Sendable {}
+
+/// A catch-up query of unsynced watchers, as far as its changes are flushed.
+package struct DetachedCatchUp: Sendable {
+    let request: BufferedMVCCTable.RevisionRequest
+
+    package func run(on file: RevisionReader) throws(StorageError) -> RevisionChunk { try file.changes(request) }
 }

@@ -86,8 +86,7 @@ private final class PathCursor {
         let found = selectChild.bytes(StateReader.nodeColumnCount)
         // A corrupt B-tree could otherwise make the cursor go round in circles.
         guard found.compareBytes(to: name) >= 0 else {
-            throw StorageError(
-                extendedCode: 11, message: "rows are out of order", file: reader.connection.path, sql: "table nodes")
+            throw .corrupted(file: reader.connection.path, location: "table nodes", reason: "rows are out of order")
         }
         heads.append((directory, directory + [Self.slash] + found, try reader.node(selectChild, 0)))
     }

@@ -66,13 +66,10 @@ package final class SegmentWriter {
             try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
         }
         _ = try Migrator.migrate(connection, Schema.history, upTo: format)
-        func prepare(_ sql: String) throws(StorageError) -> Statement {
-            try connection.prepare(sql)
-        }
         insertEntry = try RowInserter(connection, into: "log", columns: 17)
         insertChange = try RowInserter(connection, into: "changes", columns: 20)
-        insertState = try prepare("INSERT INTO states VALUES (?, ?, ?, ?, ?, ?)")
-        updateHeader = try prepare(
+        insertState = try connection.prepare("INSERT INTO states VALUES (?, ?, ?, ?, ?, ?)")
+        updateHeader = try connection.prepare(
             """
             INSERT INTO segment VALUES (1, '\(identity.cluster)', '\(identity.member)', ?, ?, ?, ?, ?)
             ON CONFLICT(only) DO UPDATE SET timeline = excluded.timeline, max_time = max(max_time, excluded.max_time),
@@ -185,15 +182,10 @@ package final class SegmentWriter {
                 after: after.map(version))
         case .storedSubtree(let offset, let keysIndex):
             let removal = buffer.deferredRemovals[offset]
-            var failure: StorageError?
-            try stored.visitSubtree(removal.path) { path, node in
-                guard failure == nil, removal.includes(path) else { return }
-                do throws(StorageError) {
-                    try put(
-                        .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: version(node), after: nil)
-                } catch { failure = error }
+            try stored.visitSubtree(removal.path) { (path, node) throws(StorageError) in
+                guard removal.includes(path) else { return }
+                try put(.v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: version(node), after: nil)
             }
-            if let failure { throw failure }
         }
     }
 

@@ -1,4 +1,3 @@
-import Codec
 import History
 import Raft
 import V2Store

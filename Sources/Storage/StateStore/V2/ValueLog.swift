@@ -77,10 +77,7 @@ package struct ValueLog {
     /// Call before deleting the rows of all nodes below `path`.
     mutating func clear(_ path: TreePath, _ references: References) throws(StorageError) {
         guard hasAny else { return }
-        let (first, end) = StateReader.parentsBelow(path)
-        try selectSubtreeIndexes.bind(1, text: path.bytes)
-        try selectSubtreeIndexes.bind(2, text: first)
-        try selectSubtreeIndexes.bind(3, text: end)
+        try selectSubtreeIndexes.bind(subtree: path)
         defer { selectSubtreeIndexes.reset() }
         while try selectSubtreeIndexes.step() {
             let index = UInt64(bitPattern: selectSubtreeIndexes.integer(0))
@@ -154,8 +151,7 @@ package struct ValueLog {
         guard hasAny else { return nil }
         try selectValueIndex.bind(1, text: parent)
         try selectValueIndex.bind(2, text: name)
-        defer { selectValueIndex.reset() }
-        return try selectValueIndex.step() ? selectValueIndex.optionalInteger(0).map { UInt64(bitPattern: $0) } : nil
+        return try selectValueIndex.firstInteger().map { UInt64(bitPattern: $0) }
     }
 
     private func remove(_ index: UInt64) throws(StorageError) {
@@ -182,7 +178,7 @@ extension ValueLog {
     }
 
     static func missingValueError(_ file: String) -> StorageError {
-        StorageError(extendedCode: 11, message: "a value is missing", file: file, sql: "table change_values")
+        .corrupted(file: file, location: "table change_values", reason: "a value is missing")
     }
 
     /// SQL for the indexes of the values that are in use.

@@ -1,10 +1,8 @@
-import Codec
 import Raft
 import RaftLog
 import SQLite
 import StateStore
 import StorageFiles
-import V2Store
 
 /// A data directory opened read-only. A server may be running on it.
 ///
@@ -22,8 +20,6 @@ package final class DirectoryReader {
     /// False when `tree.db` is missing.
     package let hasStateDatabase: Bool
     package let maxV2Events: Int
-    let logConnection: Connection
-    let stateConnection: Connection
 
     package convenience init(_ directory: DataDirectory) throws(StorageError) {
         let connection =
@@ -37,7 +33,6 @@ package final class DirectoryReader {
     /// `stateConnection` is nil if the state database is missing or must not be used.
     package init(_ directory: DataDirectory, stateConnection: Connection?, logConnection: Connection) throws(StorageError) {
         self.directory = directory
-        self.logConnection = logConnection
         log = try LogContents(logConnection)
         tail = try log.verifiedTail(rows: LogStore.quickCheckRows)
         try log.requireHardState(consistentWith: tail)
@@ -48,7 +43,6 @@ package final class DirectoryReader {
         }
         hasStateDatabase = stateConnection != nil
         if let stateConnection {
-            self.stateConnection = stateConnection
             stateReader = try StateReader(stateConnection)
         } else {
             guard log.compactionPoint == .origin else {
@@ -57,7 +51,6 @@ package final class DirectoryReader {
                     reason: "it is missing, and the log is compacted up to entry \(log.compactionPoint.position.index)")
             }
             let empty = try StateWriter(":memory:", maxV2Events: StateReader.defaultMaxV2Events)
-            self.stateConnection = empty.connection
             stateReader = try empty.reader()
         }
         let stored = try StoredState(stateReader)
@@ -74,9 +67,7 @@ package final class DirectoryReader {
             let wal = directory.log + "-wal"
             if FileOperations.kind(wal) != nil {
                 try FileOperations.requireFile(wal, followLinks: false)
-                if case .corrupted(let location, let reason) = try WALFile.inspect(wal) {
-                    throw .corrupted(file: wal, location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
-                }
+                _ = try LogFiles.frames(inWALOf: directory.log)
             }
         }
         return try directory.openReadOnly(directory.log, Schema.log)
@@ -93,7 +84,7 @@ package final class DirectoryReader {
 
     /// The time of the newest entry, in nanoseconds since 1970 UTC; nil if no entry in the log has one.
     package func newestTime() throws(StorageError) -> Int64? {
-        try logConnection.integer("SELECT time FROM log WHERE time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+        try log.connection.integer("SELECT time FROM log WHERE time <> 0 ORDER BY \"index\" DESC LIMIT 1")
     }
 
     /// The number of entries in the log.
@@ -103,7 +94,7 @@ package final class DirectoryReader {
 
     /// The number of the latest migration in each file.
     package func schemas() throws(StorageError) -> (log: Int, tree: Int) {
-        (try Migrator.version(of: logConnection), try Migrator.version(of: stateConnection))
+        (try Migrator.version(of: log.connection), try Migrator.version(of: stateReader.connection))
     }
 }
 

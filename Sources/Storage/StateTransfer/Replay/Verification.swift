@@ -1,10 +1,8 @@
-import Codec
 import Raft
 import RaftLog
 import SQLite
 import StateStore
 import StorageFiles
-import V2Store
 
 /// The invariants between the Raft log and the state database, checked at every start in time independent of their size.
 /// `FullVerification` is the complete check.

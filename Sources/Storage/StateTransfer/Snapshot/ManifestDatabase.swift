@@ -1,5 +1,3 @@
-import Codec
-import MVCC
 import Raft
 import RaftLog
 import SQLite
@@ -83,10 +81,8 @@ enum ManifestDatabase {
                 (SELECT max(number) FROM schema_migrations), (SELECT count(*) FROM nodes), state_hash, datetime('now'), ?
             FROM state
             """)
-        try row.bind(1, text: identity.member.description)
-        try row.bind(2, text: identity.cluster.description)
-        if let logChecksum { try row.bind(3, Int64(logChecksum)) }
-        try row.run()
+        let checksum: SQLValue = logChecksum.map { .integer(Int64($0)) } ?? .null
+        try row.run([.string(identity.member.description), .string(identity.cluster.description), checksum])
     }
 
     static func readManifest(_ reader: StateReader) throws(StorageError) -> CopyManifest {
@@ -130,7 +126,7 @@ enum ManifestDatabase {
         try require("nodes", manifest.nodes, summary.nodes)
         try require("state_hash", manifest.stateHash, summary.hash.hex)
         (manifest.keys, manifest.revision) = (summary.keys, state.revisions.current)
-        manifest.stateChecksum = try reader.integers("SELECT checksum FROM state", columns: 1).first ?? 0
+        manifest.stateChecksum = try reader.connection.integer("SELECT checksum FROM state") ?? 0
         return manifest
     }
 }

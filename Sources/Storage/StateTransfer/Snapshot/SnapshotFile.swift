@@ -1,10 +1,8 @@
-import Codec
 import Raft
 import RaftLog
 import SQLite
 import StateStore
 import StorageFiles
-import V2Store
 
 /// A Raft snapshot: a backup whose manifest has the log's checksum, for a peer that needs compacted entries or is healing.
 package enum SnapshotFile {

@@ -3,7 +3,7 @@ import RaftLog
 import SQLite
 import StateStore
 import StorageFiles
-import V2Store
+import Synchronization
 
 /// Creates a standalone copy of the state database, even while a server runs on the directory.
 package enum StateCopy {
@@ -86,5 +86,17 @@ package enum StateCopy {
         let state = store.state
         try store.closeAsFile()
         return state
+    }
+}
+
+/// Excludes copying the state database while it is being swapped. A copy opened between the removal of the old WAL and the rename
+/// could read, or leave behind, data that belongs to neither file. A copy holds the lock only while it reads pages.
+package final class StateFileLock: Sendable {
+    private let lock = Mutex<Void>(())
+
+    package init() {}
+
+    package func withLock<Value: ~Copyable>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+        try lock.withLock { _ throws(StorageError) in try body() }
     }
 }

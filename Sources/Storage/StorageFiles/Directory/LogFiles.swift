@@ -1,5 +1,3 @@
-import Glibc
-
 /// The files beside `log.db`, as far as both opening and moving the log must read them.
 package enum LogFiles {
     package static let endMarkerBytes = 32
@@ -9,11 +7,8 @@ package enum LogFiles {
     /// The bytes of the `LogEndMarker`; empty if there is none.
     package static func readEndMarker(of log: String) -> [UInt8] {
         if let files = FileSystem.simulated { return files.read(endMarkerPath(of: log), 0, endMarkerBytes) ?? [] }
-        let descriptor = open(endMarkerPath(of: log), O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-        guard descriptor >= 0 else { return [] }
-        defer { close(descriptor) }
-        var buffer = [UInt8](repeating: 0, count: endMarkerBytes)
-        return Glibc.read(descriptor, &buffer, endMarkerBytes) == endMarkerBytes ? buffer : []
+        guard let bytes = FileOperations.readSmallFile(endMarkerPath(of: log)), bytes.count >= endMarkerBytes else { return [] }
+        return Array(bytes.prefix(endMarkerBytes))
     }
 
     /// Inspects the WAL. Must run before SQLite first opens the file and rebuilds the WAL index, which may be the only way to

@@ -40,7 +40,7 @@ package struct CheckpointBacklog {
 extension Connection {
     /// The number of bytes by which a complete checkpoint would extend the database file.
     package func checkpointGrowthBytes() throws(StorageError) -> Int {
-        let bytes = Int(try integer("PRAGMA page_count") ?? 0) * (try pageBytes())
+        let bytes = try pageCount() * pageBytes()
         return max(0, bytes - (FileOperations.size(path) ?? 0))
     }
 }

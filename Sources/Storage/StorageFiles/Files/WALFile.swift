@@ -55,7 +55,7 @@ package enum WALFile {
             throw .rejected("cannot read \(path): \(FileOperations.errorText(errno))")
         }
         let index = file.isSimulated ? nil : String(path.dropLast("wal".count)) + "shm"
-        return inspect(afterPowerLoss: afterPowerLoss ?? !file.wasWrittenSinceBoot, index: index, file.read)
+        return inspect(file, afterPowerLoss: afterPowerLoss ?? !file.wasWrittenSinceBoot, index: index)
     }
 
     /// The end of the frames that SQLite accepts; nil without a valid header.
@@ -63,12 +63,10 @@ package enum WALFile {
     /// - Parameter verdict: The result of `inspect`, which may save reading the frames again.
     package static func committedEnd(_ path: String, _ verdict: Verdict? = nil) -> WALPosition? {
         guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)) else { return nil }
-        let bytes = frameHeaderBytes + header.pageBytes
-        func frame(_ number: Int) -> Frame? { wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) } }
         let frames =
             switch verdict {
             case .intact(let frames), .torn(let frames, _): frames
-            case .corrupted, nil: scanValidPrefix(header, frame).committed
+            case .corrupted, nil: scanValidPrefix(header, wal).committed
             }
         return WALPosition(generation: UInt64(header.salts.0) << 32 | UInt64(header.salts.1), frames: frames)
     }
@@ -123,21 +121,17 @@ package enum WALFile {
         else {
             return false
         }
-        func frame(_ number: Int) -> Frame? {
-            let bytes = frameHeaderBytes + header.pageBytes
-            return wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) }
-        }
-        let first = scanValidPrefix(header, frame).committed
+        let first = scanValidPrefix(header, wal).committed
         var number = first
         var end = first
-        while let next = frame(number), next.hasCurrentSalts {
+        while let next = wal.frame(number, header), next.hasCurrentSalts {
             number += 1
             if next.endsTransaction { end = number }
         }
         for number in first..<end {
-            guard let next = frame(number), next.page > 0 else { continue }
+            guard let next = wal.frame(number, header), next.page > 0 else { continue }
             // In the WAL of a file that is not sealed yet, pages have no checksums.
-            let length = header.pageBytes - pageChecksumBytes
+            let length = header.pageBytes - PageChecksum.bytes
             if let copy = file.read((Int(next.page) - 1) * header.pageBytes, length),
                 isNearlyEqual(copy, next.bytes[frameHeaderBytes...].prefix(length))
             {
@@ -147,19 +141,16 @@ package enum WALFile {
         return false
     }
 
-    private static let pageChecksumBytes = 8
-
     /// The offset of the last committed version of each page, and the size of the database in pages. Nil without a valid commit.
     package static func committedPages(_ path: String, pageBytes: Int) -> (offsets: [UInt32: Int], count: UInt32)? {
         guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)),
             header.pageBytes == pageBytes
         else { return nil }
         let bytes = frameHeaderBytes + pageBytes
-        func frame(_ number: Int) -> Frame? { wal.read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) } }
         var offsets = [UInt32: Int]()
         var count = UInt32(0)
-        for number in 0..<scanValidPrefix(header, frame).committed {
-            guard let next = frame(number) else { return nil }
+        for number in 0..<scanValidPrefix(header, wal).committed {
+            guard let next = wal.frame(number, header) else { return nil }
             (offsets[next.page], count) = (headerBytes + number * bytes + frameHeaderBytes, word(next.bytes, 4))
         }
         return count == 0 ? nil : (offsets, count)
@@ -197,6 +188,12 @@ package enum WALFile {
 
         var wasWrittenSinceBoot: Bool { !isSimulated && WALFile.wasWrittenSinceBoot(descriptor) }
 
+        /// Nil past the end of the file.
+        func frame(_ number: Int, _ header: Header) -> Frame? {
+            let bytes = frameHeaderBytes + header.pageBytes
+            return read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) }
+        }
+
         /// Nil if the range extends past the end of the file.
         func read(_ offset: Int, _ count: Int) -> [UInt8]? {
             if let files = FileSystem.simulated {
@@ -211,22 +208,17 @@ package enum WALFile {
         }
     }
 
-    /// `read` takes an offset and a count, and returns nil past the end of the file.
-    private static func inspect(afterPowerLoss: Bool, index: String? = nil, _ read: (Int, Int) -> [UInt8]?) -> Verdict {
+    private static func inspect(_ wal: OpenFile, afterPowerLoss: Bool, index: String?) -> Verdict {
         let header: Header
-        switch Header.parse(read(0, headerBytes)) {
+        switch Header.parse(wal.read(0, headerBytes)) {
         case .success(let parsed?): header = parsed
         // The WAL was never written, or was preallocated and emptied.
         case .success(nil): return .intact(frames: 0)
         case .failure(let error): return .corrupted(location: "header", reason: error.reason)
         }
-        func frame(_ number: Int) -> Frame? {
-            let bytes = frameHeaderBytes + header.pageBytes
-            return read(headerBytes + number * bytes, bytes).map { Frame(number, $0, header) }
-        }
 
         // 1. Find the frames that SQLite will accept.
-        let (end, committed, broken) = scanValidPrefix(header, frame)
+        let (end, committed, broken) = scanValidPrefix(header, wal)
         var number = end
         guard let broken else {
             return number > committed ? .torn(frames: committed, droppedFrames: number - committed) : .intact(frames: committed)
@@ -244,7 +236,7 @@ package enum WALFile {
         var last = broken.link
         var newest = broken.frame.hasCurrentSalts ? number : number - 1
         number += 1
-        while let next = frame(number) {
+        while let next = wal.frame(number, header) {
             if next.hasCurrentSalts {
                 let link = Link(after: last, next)
                 if link.continuesChain, last.endsTransaction, last.isHeaderAtomic {
@@ -268,13 +260,13 @@ package enum WALFile {
     /// Follows the checksum chain from the header.
     ///
     /// - Returns: The number of valid frames, how many of them are committed, and the first invalid frame.
-    private static func scanValidPrefix(_ header: Header, _ frame: (Int) -> Frame?) -> (
+    private static func scanValidPrefix(_ header: Header, _ wal: OpenFile) -> (
         number: Int, committed: Int, broken: (frame: Frame, link: Link)?
     ) {
         var last = Link(header)
         var number = 0
         var committed = 0
-        while let next = frame(number) {
+        while let next = wal.frame(number, header) {
             let link = Link(after: last, next)
             guard link.continuesChain, next.hasCurrentSalts else { return (number, committed, (next, link)) }
             if next.endsTransaction { committed = number + 1 }
@@ -302,14 +294,9 @@ package enum WALFile {
     /// The frame count in the WAL index that the previous process left (sqlite.org/walformat.html#the_wal_index_header). The
     /// index is updated only after a commit is fully written. 0 if there is no index or it belongs to an earlier generation.
     private static func indexedFrames(in index: String, _ header: Header) -> Int {
-        let descriptor = open(index, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return 0 }
-        defer { close(descriptor) }
-        let bytes = read(descriptor, 0, 96)
+        guard let bytes = OpenFile(index, readAheadBytes: 0)?.read(0, 96) else { return 0 }
         // The header has two copies, to detect an unfinished update.
-        guard bytes.count == 96, bytes[..<48] == bytes[48...], header.salts == (word(bytes, 32), word(bytes, 36)) else {
-            return 0
-        }
+        guard bytes[..<48] == bytes[48...], header.salts == (word(bytes, 32), word(bytes, 36)) else { return 0 }
         // In native byte order, unlike the salts.
         return Int(bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 16, as: UInt32.self) })
     }
@@ -334,7 +321,7 @@ package enum WALFile {
             }
             var sum = Checksum()
             sum.add(bytes[0..<24], isBigEndian: isBigEndian)
-            guard sum == Checksum(word(bytes, 24), word(bytes, 28)) else {
+            guard sum == Checksum(first: word(bytes, 24), second: word(bytes, 28)) else {
                 return .failure(HeaderError(reason: "its checksum is wrong"))
             }
             return .success(
@@ -359,7 +346,7 @@ package enum WALFile {
 
         var page: UInt32 { word(bytes, 0) }
         var endsTransaction: Bool { word(bytes, 4) != 0 }
-        var stored: Checksum { Checksum(word(bytes, 16), word(bytes, 20)) }
+        var stored: Checksum { Checksum(first: word(bytes, 16), second: word(bytes, 20)) }
         var pageBytes: Int { bytes.count - frameHeaderBytes }
         /// A header within one sector is written atomically.
         var hasHeaderInOneSector: Bool { (headerBytes + number * bytes.count) % 512 <= 512 - frameHeaderBytes }
@@ -413,13 +400,8 @@ package enum WALFile {
 
     /// SQLite's checksum: two sums over pairs of words, each seeded with the other.
     private struct Checksum: Equatable {
-        var first: UInt32
-        var second: UInt32
-
-        init(_ first: UInt32 = 0, _ second: UInt32 = 0) {
-            self.first = first
-            self.second = second
-        }
+        var first: UInt32 = 0
+        var second: UInt32 = 0
 
         mutating func add(_ bytes: ArraySlice<UInt8>, isBigEndian: Bool) {
             // Use locals so that the sums stay in registers; the compiler must assume that `self` may alias the bytes.
@@ -434,7 +416,7 @@ package enum WALFile {
                     second = second &+ (isBigEndian ? UInt32(bigEndian: two) : UInt32(littleEndian: two)) &+ first
                     position &+= 8
                 }
-                return Checksum(first, second)
+                return Checksum(first: first, second: second)
             }
         }
 

@@ -21,30 +21,16 @@ package enum WALReaders {
         guard let inode = FileOperations.inode(database + "-shm") else { return [] }
         let ownPID = Int(getpid())
         var pids: [Int] = []
-        for lock in locks() ?? [] where lock.inode == inode && lock.pid != ownPID && !pids.contains(lock.pid) {
-            if lock.bytes.overlaps(writing ? writerBytes : readerBytes) { pids.append(lock.pid) }
+        // `3: POSIX  ADVISORY  READ 4409 fe:00:16220347 124 124`. The device is ignored, because overlay file systems report a
+        // different one.
+        for line in (FileOperations.readSystemFile("/proc/locks") ?? "").split(separator: "\n") {
+            let fields = line.split(separator: " ")
+            guard fields.count >= 8, fields[1] == "POSIX", fields[5].hasSuffix(":\(inode)") else { continue }
+            guard let pid = Int(fields[4]), pid != ownPID, !pids.contains(pid), let first = Int(fields[6]) else { continue }
+            let bytes = first...max(first, Int(fields[7]) ?? .max)
+            if bytes.overlaps(writing ? writerBytes : readerBytes) { pids.append(pid) }
         }
         return pids.map { Holder(pid: $0, name: name(of: $0)) }
-    }
-
-    private struct Lock {
-        var pid: Int
-        var inode: UInt64
-        var bytes: ClosedRange<Int>
-    }
-
-    /// Parses `3: POSIX  ADVISORY  READ 4409 fe:00:16220347 124 124`. The device is ignored, because overlay file systems report
-    /// a different one.
-    private static func locks() -> [Lock]? {
-        guard let list = FileOperations.readSystemFile("/proc/locks") else { return nil }
-        return list.split(separator: "\n").compactMap { line in
-            let fields = line.split(separator: " ")
-            guard fields.count >= 8, fields[1] == "POSIX", let pid = Int(fields[4]),
-                let number = fields[5].split(separator: ":").last,
-                let inode = UInt64(number), let first = Int(fields[6])
-            else { return nil }
-            return Lock(pid: pid, inode: inode, bytes: first...max(first, Int(fields[7]) ?? .max))
-        }
     }
 
     private static func name(of pid: Int) -> String {

@@ -14,15 +14,10 @@ package struct SchemaObject: Equatable, Sendable {
     /// All rows, those with names reserved for SQLite included.
     package static func all(in connection: Connection) throws(StorageError) -> [SchemaObject] {
         guard try connection.text("PRAGMA encoding") == "UTF-8" else {
-            throw StorageError(
-                extendedCode: 11, message: "the text encoding is not UTF-8", file: connection.path, sql: "the schema")
+            throw .corrupted(file: connection.path, location: "the schema", reason: "the text encoding is not UTF-8")
         }
         let rows = try connection.prepare("SELECT type, name, tbl_name, sql FROM sqlite_schema")
-        var objects: [SchemaObject] = []
-        while try rows.step() {
-            objects.append(SchemaObject(type: rows.text(0), name: rows.text(1), table: rows.text(2), sql: rows.bytes(3)))
-        }
-        return objects
+        return try rows.mapRows { SchemaObject(type: $0.text(0), name: $0.text(1), table: $0.text(2), sql: $0.bytes(3)) }
     }
 
     /// Whether both define the same object, apart from comments and the amount of white space.
