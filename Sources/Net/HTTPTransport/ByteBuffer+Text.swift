@@ -60,13 +60,4 @@ extension ByteBuffer {
         if number < 0 { writeInteger(UInt8(ascii: "-")) }
         writeDecimal(number.magnitude)
     }
-
-    /// Writes the number in hexadecimal without leading zeros, as etcd formats IDs.
-    package mutating func writeHexadecimal(_ number: UInt64) {
-        let digits = max(1, (67 - number.leadingZeroBitCount) / 4)
-        for position in stride(from: digits - 1, through: 0, by: -1) {
-            let digit = UInt8(truncatingIfNeeded: number >> UInt64(position * 4)) & 0xf
-            writeInteger(digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10)
-        }
-    }
 }

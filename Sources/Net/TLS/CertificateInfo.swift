@@ -1,4 +1,3 @@
-import FoundationEssentials
 import NIOSSL
 import SwiftASN1
 import X509

@@ -16,10 +16,8 @@ package enum SecretFile {
         var device: UInt64
         var inode: UInt64
         var size: Int64
-        var seconds: Int
-        var nanoseconds: Int
-        var changedSeconds: Int
-        var changedNanoseconds: Int
+        /// The seconds and nanoseconds of the last modification and of the last status change.
+        var times: [Int]
     }
 
     /// Nil if the file does not exist or `stat` fails.
@@ -28,9 +26,7 @@ package enum SecretFile {
         guard stat(path, &status) == 0 else { return nil }
         return Stamp(
             device: UInt64(status.st_dev), inode: UInt64(status.st_ino), size: Int64(status.st_size),
-            seconds: status.st_mtim.tv_sec,
-            nanoseconds: status.st_mtim.tv_nsec, changedSeconds: status.st_ctim.tv_sec, changedNanoseconds: status.st_ctim.tv_nsec
-        )
+            times: [status.st_mtim, status.st_ctim].flatMap { [$0.tv_sec, $0.tv_nsec] })
     }
 
     /// - Throws: The system error in Go's wording: `open /x.pem: no such file or directory`.
@@ -53,10 +49,7 @@ package enum SecretFile {
     /// Reads one or more PEM certificates.
     static func certificates(in file: String, maxBytes: Int) throws(TLSError) -> [NIOSSLCertificate] {
         let bytes = try read(file, maxBytes: maxBytes)
-        let certificates: [NIOSSLCertificate]
-        do {
-            certificates = try NIOSSLCertificate.fromPEMBytes(bytes)
-        } catch {
+        guard let certificates = try? NIOSSLCertificate.fromPEMBytes(bytes) else {
             throw TLSError("\(file) contains no certificate that can be parsed (PEM is expected)")
         }
         guard !certificates.isEmpty else { throw TLSError("\(file) contains no certificate (PEM is expected)") }

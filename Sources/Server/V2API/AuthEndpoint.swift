@@ -70,7 +70,7 @@ package final class AuthEndpoint {
     }
 
     private func setUser(_ name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
-        guard let parsed = AuthJSON.user(request) else {
+        guard let parsed = try? AuthJSON.user(request) else {
             return reject(.badRequest, "Invalid JSON in request body.", on: exchange)
         }
         guard parsed.name == name else {
@@ -132,7 +132,7 @@ package final class AuthEndpoint {
     }
 
     private func setRole(_ name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
-        guard let parsed = AuthJSON.role(request) else {
+        guard let parsed = try? AuthJSON.role(request) else {
             return reject(.badRequest, "Invalid JSON in request body.", on: exchange)
         }
         guard parsed.name == name else {
@@ -171,10 +171,8 @@ package final class AuthEndpoint {
             case .done(.done): exchange.respond(.ok, .json) { [clusterLine] in $0.writeBytes(clusterLine) }
             case .done(.user(let user, let isNew)):
                 var body = ByteBuffer()
-                body.writeStaticString("{\"user\":")
-                body.writeJSONString(user.name)
-                body.writeStaticString(",\"roles\":")
-                body.writeNames(user.roles)
+                body.writeJSONString(user.name, after: "{\"user\":")
+                body.writeNames(user.roles, after: ",\"roles\":")
                 body.writeStaticString("}\n")
                 HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterLine)
             case .done(.role(let role, let isNew)):
@@ -241,8 +239,7 @@ package final class AuthEndpoint {
 extension ByteBuffer {
     /// Omits further roles once the buffer exceeds `maxBytes`.
     fileprivate mutating func writeUser(_ user: User, roles: [Role], maxBytes: Int) {
-        writeStaticString("{\"user\":")
-        writeJSONString(user.name)
+        writeJSONString(user.name, after: "{\"user\":")
         for (position, role) in roles.enumerated() where readableBytes <= maxBytes {
             writeStaticString(position == 0 ? ",\"roles\":[" : ",")
             writeRole(role)
@@ -251,25 +248,13 @@ extension ByteBuffer {
     }
 
     fileprivate mutating func writeRole(_ role: Role) {
-        writeStaticString("{\"role\":")
-        writeJSONString(role.name)
-        writeStaticString(",\"permissions\":{\"kv\":{\"read\":")
-        writeNames(role.permissions.read)
-        writeStaticString(",\"write\":")
-        writeNames(role.permissions.write)
+        writeJSONString(role.name, after: "{\"role\":")
+        writeNames(role.permissions.read, after: ",\"permissions\":{\"kv\":{\"read\":")
+        writeNames(role.permissions.write, after: ",\"write\":")
         writeStaticString("}}}")
     }
 
-    fileprivate mutating func writeNames(_ names: [AuthName]?) {
-        guard let names else {
-            writeStaticString("null")
-            return
-        }
-        writeStaticString("[")
-        for (position, name) in names.enumerated() {
-            if position > 0 { writeStaticString(",") }
-            writeJSONString(name)
-        }
-        writeStaticString("]")
+    fileprivate mutating func writeNames(_ names: [AuthName]?, after prefix: StaticString) {
+        writeJSONArray(names, after: prefix) { $0.writeJSONString($1) }
     }
 }

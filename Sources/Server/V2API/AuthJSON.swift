@@ -27,66 +27,55 @@ enum AuthJSON {
         }
     }
 
-    static func user(_ request: HTTPRequest) -> UserRequest? {
-        guard let object = object(request), let name = text(object["user"]), let password = text(object["password"]),
-            let roles = names(object["roles"]), let grant = names(object["grant"]), let revoke = names(object["revoke"])
-        else { return nil }
-        return UserRequest(name: name, password: password, roles: roles ?? [], grant: grant ?? [], revoke: revoke ?? [])
+    private struct Invalid: Error {}
+
+    static func user(_ request: HTTPRequest) throws -> UserRequest {
+        let body = try body(of: request)
+        return try UserRequest(
+            name: text(body?["user"]), password: text(body?["password"]), roles: names(body?["roles"]) ?? [],
+            grant: names(body?["grant"]) ?? [], revoke: names(body?["revoke"]) ?? [])
     }
 
-    static func role(_ request: HTTPRequest) -> RoleRequest? {
-        guard let object = object(request), let name = text(object["role"]), let given = permissions(object["permissions"]),
-            let grant = permissions(object["grant"]), let revoke = permissions(object["revoke"])
-        else { return nil }
-        return RoleRequest(name: name, permissions: given ?? Permissions(), grant: grant, revoke: revoke)
+    static func role(_ request: HTTPRequest) throws -> RoleRequest {
+        let body = try body(of: request)
+        return try RoleRequest(
+            name: text(body?["role"]), permissions: permissions(body?["permissions"]) ?? Permissions(),
+            grant: permissions(body?["grant"]), revoke: permissions(body?["revoke"]))
     }
 
-    private static func object(_ request: HTTPRequest) -> JSONValue? {
-        if case .tooLarge = request.bodyState { return nil }
-        guard let value = try? JSONValue.parse(request.body.readableBytesUInt8Span.array) else { return nil }
+    private static func body(of request: HTTPRequest) throws -> JSONValue? {
+        if case .tooLarge = request.bodyState { throw Invalid() }
+        return try object(JSONValue.parse(request.body.readableBytesUInt8Span.array))
+    }
+
+    private static func object(_ value: JSONValue?) throws -> JSONValue? {
         switch value {
-        case .object, .null: return value
-        case .bool, .number, .string, .array: return nil
+        case nil, .null: nil
+        case .object: value
+        default: throw Invalid()
         }
     }
 
-    private static func text(_ value: JSONValue?) -> [UInt8]? {
+    private static func text(_ value: JSONValue?) throws -> [UInt8] {
         switch value {
         case nil, .null: []
         case .string(let text): text
-        default: nil
+        default: throw Invalid()
         }
     }
 
-    /// The outer nil means a wrong type; the inner nil means absent.
-    private static func names(_ value: JSONValue?) -> [AuthName]?? {
+    private static func names(_ value: JSONValue?) throws -> [AuthName]? {
         switch value {
-        case nil, .null: return .some(nil)
-        case .array(let values):
-            var names: [AuthName] = []
-            for value in values {
-                guard let name = text(value) else { return nil }
-                names.append(name)
-            }
-            return names
-        default: return nil
+        case nil, .null: nil
+        case .array(let values): try values.map(text)
+        default: throw Invalid()
         }
     }
 
-    private static func permissions(_ value: JSONValue?) -> Permissions?? {
-        switch value {
-        case nil, .null: return .some(nil)
-        case .object:
-            switch value?["kv"] {
-            case nil, .null: return Permissions()
-            case .object(let fields):
-                let kv = JSONValue.object(fields)
-                guard let read = names(kv["read"]), let write = names(kv["write"]) else { return nil }
-                return Permissions(read: read, write: write)
-            default: return nil
-            }
-        default: return nil
-        }
+    private static func permissions(_ value: JSONValue?) throws -> Permissions? {
+        guard let value = try object(value) else { return nil }
+        guard let kv = try object(value["kv"]) else { return Permissions() }
+        return try Permissions(read: names(kv["read"]), write: names(kv["write"]))
     }
 
     private static func areWithinLimits(_ lists: [[AuthName]]) -> Bool {

@@ -153,24 +153,17 @@ package final class KeysEndpoint {
         do throws(FormEncoding.SyntaxError) {
             if request.verb == .put || request.verb == .post, try isForm(request) {
                 if case .tooLarge = request.bodyState {
-                    throw FormEncoding.SyntaxError(cause: Array("http: POST too large"))
+                    throw FormEncoding.SyntaxError("http: POST too large")
                 }
                 try parameters.add(request.body.readableBytesUInt8Span)
             }
-            if let query { try add(query, of: request, to: &parameters) }
+            if let query {
+                try request.withTarget { target throws(FormEncoding.SyntaxError) in try parameters.add(target.extracting(query)) }
+            }
         } catch {
             throw .form(error.cause)
         }
         return parameters
-    }
-
-    private static func add(_ query: Range<Int>, of request: HTTPRequest, to parameters: inout KeysParameters) throws(FormEncoding
-        .SyntaxError)
-    {
-        let result = request.withTarget { target in
-            Result { () throws(FormEncoding.SyntaxError) in try parameters.add(target.extracting(query)) }
-        }
-        try result.get()
     }
 
     private static func isForm(_ request: HTTPRequest) throws(FormEncoding.SyntaxError) -> Bool {
@@ -179,9 +172,9 @@ package final class KeysEndpoint {
         }
         return try result?.get() ?? false
     }
-}
 
-extension KeysEndpoint {
+    // MARK: Reads and responses
+
     private func read(
         _ path: TreePath, recursive: Bool, quorum: Bool, isHead: Bool, as permission: WatchPermission?,
         _ timing: RequestMetrics.Timing,
@@ -221,22 +214,9 @@ extension KeysEndpoint {
                 }
                 return succeed(.ok, index: result.index, status.origin, body: body, on: exchange)
             }
-            if case .listed(let file) = result.outcome {
-                metrics.end(timing)
-                return send(file, index: result.index, status, isHead: isHead, on: exchange)
-            }
-            respondWithOutcome(result.outcome, at: path, index: result.index, status, timing, on: exchange)
+            respondWithOutcome(result.outcome, at: path, index: result.index, status, timing, isHead: isHead, on: exchange)
         }
         withdraw(token, timing, onCloseOf: exchange)
-    }
-
-    private func send(_ file: ListingFile, index: UInt64, _ status: ReplicaStatus, isHead: Bool, on exchange: HTTPExchange) {
-        exchange.startStream(.ok, .json, contentLength: file.size) { fields in
-            fields.writeKeysFields(index: index, status.origin, clusterID)
-        }
-        if isHead { return exchange.endStream() }
-        let source = CopySource(descriptor: file.descriptor, size: file.size)
-        FileTransfer(source, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }.start()
     }
 
     /// Withdraws the request when its client disconnects. A client that has only half-closed may still read, and usually gets its
@@ -255,7 +235,7 @@ extension KeysEndpoint {
     /// - Parameter status: Passed in so that it is fetched only once; fetching it is a tenth of the cost of a read here.
     private func respondWithOutcome(
         _ outcome: ReadResult.Outcome, at path: TreePath, index: UInt64, _ status: ReplicaStatus, _ timing: RequestMetrics.Timing,
-        on exchange: HTTPExchange
+        isHead: Bool = false, on exchange: HTTPExchange
     ) {
         switch outcome {
         case .found(let getResult):
@@ -265,7 +245,12 @@ extension KeysEndpoint {
             succeed(.ok, index: index, status.origin, body: scratch, on: exchange)
         case .listed(let file):
             metrics.end(timing)
-            send(file, index: index, status, isHead: false, on: exchange)
+            exchange.startStream(.ok, .json, contentLength: file.size) { fields in
+                fields.writeKeysFields(index: index, status.origin, clusterID)
+            }
+            if isHead { return exchange.endStream() }
+            let source = CopySource(descriptor: file.descriptor, size: file.size)
+            FileTransfer(source, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }.start()
         case .encoded(let body):
             metrics.end(timing)
             succeed(.ok, index: index, status.origin, body: body.buffer, on: exchange)

@@ -24,7 +24,7 @@ struct KeysParameters {
         while let pair = try FormEncoding.nextPair(text, from: &offset) {
             count += 1
             if count > Self.maxPairs {
-                throw FormEncoding.SyntaxError(cause: Array("number of URL query parameters exceeded limit"))
+                throw FormEncoding.SyntaxError("number of URL query parameters exceeded limit")
             }
             let value = text.extracting(pair.value)
             if let name = try Self.name(text.extracting(pair.name)), self[name] == nil {

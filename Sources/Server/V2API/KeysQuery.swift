@@ -75,8 +75,7 @@ enum KeysQuery {
     /// The `recursive` flag as sent, even if the method ignores it. If it is set, permissions on single keys do not apply.
     static func isRecursive(_ parameters: KeysParameters) -> Bool {
         // `operation` has already reported an invalid value.
-        let given = try? flag(parameters[.recursive], "")
-        return (given ?? nil) ?? false
+        (try? flag(parameters[.recursive], "")) ?? false
     }
 
     private static func putOperation(_ mustExist: Bool?, _ isConditional: Bool) -> Command.Operation {
@@ -94,27 +93,13 @@ enum KeysQuery {
 
     private static func ttl(_ text: [UInt8]?) throws(V2Error) -> UInt64? {
         guard let text, !text.isEmpty else { return nil }
-        guard let number = number(text) else { throw .ttl("invalid value for \"ttl\"") }
+        guard let number = text.span.decimal else { throw .ttl("invalid value for \"ttl\"") }
         return number
     }
 
     private static func index(_ text: [UInt8]?, _ cause: StaticString) throws(V2Error) -> UInt64? {
         guard let text else { return nil }
-        guard let number = number(text) else { throw .index(cause) }
-        return number
-    }
-
-    /// Decimal digits only, up to 2^64 - 1.
-    private static func number(_ text: [UInt8]) -> UInt64? {
-        if text.isEmpty { return nil }
-        var number: UInt64 = 0
-        for byte in text {
-            guard Token.isDigit(byte) else { return nil }
-            let (tens, isTooLong) = number.multipliedReportingOverflow(by: 10)
-            let (sum, isTooLarge) = tens.addingReportingOverflow(UInt64(byte - UInt8(ascii: "0")))
-            if isTooLong || isTooLarge { return nil }
-            number = sum
-        }
+        guard let number = text.span.decimal else { throw .index(cause) }
         return number
     }
 

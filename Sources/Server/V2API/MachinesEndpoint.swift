@@ -26,9 +26,7 @@ package final class MachinesEndpoint {
             exchange.respond(.ok, .text, body: ByteBuffer(string: leader.peerURLs.first ?? ""))
         } else {
             let error = V2Error.election(index: status.keysIndex)
-            var body = ByteBuffer()
-            error.write(into: &body)
-            exchange.respond(error.status, .json, body: body)
+            exchange.respond(error.status, .json, body: error.body)
         }
     }
 

@@ -21,24 +21,17 @@ package final class MembersEndpoint {
         switch request.verb {
         case .get: list(name, clusterLine, on: exchange)
         case .post: add(request, clusterLine, on: exchange)
-        case .put, .delete:
-            if name.isEmpty {
-                return HTTPResponses.methodNotAllowed(exchange, allowed: nil, clusterID: clusterLine)
-            }
-            change(request, name, clusterLine, on: exchange)
-        case .head, .options, .other: HTTPResponses.methodNotAllowed(exchange, allowed: nil, clusterID: clusterLine)
+        case .put where !name.isEmpty, .delete where !name.isEmpty: change(request, name, clusterLine, on: exchange)
+        case .put, .delete, .head, .options, .other:
+            HTTPResponses.methodNotAllowed(exchange, allowed: nil, clusterID: clusterLine)
         }
     }
 
     private func list(_ name: [UInt8], _ clusterLine: [UInt8], on exchange: HTTPExchange) {
         var body = ByteBuffer()
         if name.isEmpty {
-            body.writeStaticString("{\"members\":[")
-            for (position, member) in replica.members.sorted(by: { $0.id < $1.id }).enumerated() {
-                if position > 0 { body.writeStaticString(",") }
-                body.writeMember(member)
-            }
-            body.writeStaticString("]}\n")
+            body.writeJSONArray(replica.members.sorted { $0.id < $1.id }, after: "{\"members\":") { $0.writeMember($1) }
+            body.writeStaticString("}\n")
             return HTTPResponses.json(exchange, .ok, body, clusterID: clusterLine)
         }
         guard name.span.equals("leader") else {
@@ -71,15 +64,12 @@ package final class MembersEndpoint {
             guard let id = Self.id(name) else { throw .noSuchMember(name) }
             // Normalize the ID: the path may have had leading zeros.
             let name = Array(String(id, radix: 16).utf8)
-            let urls = request.verb == .put ? try Self.peerURLs(in: Self.body(of: request)) : []
+            let isUpdate = request.verb == .put
+            let urls = isUpdate ? try Self.peerURLs(in: Self.body(of: request)) : []
             // 0 is never a member ID.
             guard id != 0 else { throw .noSuchMember(name) }
-            if request.verb == .put {
-                replica.change(.update(id, peerURLs: urls)) {
-                    Self.sendResponse(with: $0, for: name, isUpdate: true, clusterLine, on: exchange)
-                }
-            } else {
-                replica.change(.remove(id)) { Self.sendResponse(with: $0, for: name, clusterLine, on: exchange) }
+            replica.change(isUpdate ? .update(id, peerURLs: urls) : .remove(id)) {
+                Self.sendResponse(with: $0, for: name, isUpdate: isUpdate, clusterLine, on: exchange)
             }
         } catch {
             HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterLine)
@@ -171,23 +161,14 @@ package final class MembersEndpoint {
 
 extension ByteBuffer {
     mutating func writeMember(_ member: MemberRecord) {
-        writeStaticString("{\"id\":\"")
-        writeHexadecimal(member.id)
-        writeStaticString("\",\"name\":")
-        writeJSONString(member.name)
-        writeStaticString(",\"peerURLs\":")
-        writeStrings(member.peerURLs)
-        writeStaticString(",\"clientURLs\":")
-        writeStrings(member.clientURLs)
+        writeJSONString(String(member.id, radix: 16), after: "{\"id\":")
+        writeJSONString(member.name, after: ",\"name\":")
+        writeStrings(member.peerURLs, after: ",\"peerURLs\":")
+        writeStrings(member.clientURLs, after: ",\"clientURLs\":")
         writeStaticString("}")
     }
 
-    package mutating func writeStrings(_ texts: [String]) {
-        writeStaticString("[")
-        for (position, text) in texts.enumerated() {
-            if position > 0 { writeStaticString(",") }
-            writeJSONString(text)
-        }
-        writeStaticString("]")
+    package mutating func writeStrings(_ texts: [String], after prefix: StaticString) {
+        writeJSONArray(texts, after: prefix) { $0.writeJSONString($1) }
     }
 }

@@ -120,6 +120,12 @@ package struct V2Error: Error, Equatable {
         [UInt8(ascii: "[")] + given + Array(" != ".utf8) + actual + [UInt8(ascii: "]")]
     }
 
+    package var body: ByteBuffer {
+        var body = ByteBuffer()
+        write(into: &body)
+        return body
+    }
+
     /// Writes the response body, including its newline.
     package func write(into buffer: inout ByteBuffer) {
         buffer.writeStaticString("{\"errorCode\":")
@@ -127,10 +133,7 @@ package struct V2Error: Error, Equatable {
         buffer.writeStaticString(",\"message\":\"")
         buffer.writeStaticString(message)
         buffer.writeStaticString("\"")
-        if !cause.isEmpty {
-            buffer.writeStaticString(",\"cause\":")
-            buffer.writeJSONString(cause)
-        }
+        if !cause.isEmpty { buffer.writeJSONString(cause, after: ",\"cause\":") }
         buffer.writeStaticString(",\"index\":")
         buffer.writeDecimal(index)
         buffer.writeStaticString("}\n")

@@ -43,7 +43,7 @@ extension ByteBuffer {
 
     private mutating func writeNode(_ node: TreeNode, at path: TreePath, now: V2Time, showsValue: Bool) {
         openNode(node, at: path, now: now, showsValue: showsValue)
-        closeNode(node)
+        closeNode(created: node.created, modified: node.modified)
     }
 
     /// Writes the fields that precede `nodes`.
@@ -65,8 +65,6 @@ extension ByteBuffer {
             }
         }
     }
-
-    private mutating func closeNode(_ node: TreeNode) { closeNode(created: node.created, modified: node.modified) }
 
     fileprivate mutating func closeNode(created: UInt64, modified: UInt64) {
         writeWithOutputRawSpan(minimumWritableBytes: 80) { out in
@@ -152,11 +150,7 @@ struct ListingWriter: ListingEncoding {
     mutating func end(into body: inout ByteBuffer) {
         close(downTo: 1, &body)
         if !isEmpty { body.writeStaticString("]") }
-        if let directory {
-            body.closeNode(created: directory.created, modified: directory.modified)
-        } else {
-            body.writeStaticString("}")
-        }
+        body.closeNode(created: directory?.created ?? 0, modified: directory?.modified ?? 0)
         body.writeStaticString("}\n")
     }
 

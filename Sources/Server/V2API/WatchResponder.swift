@@ -136,8 +136,20 @@ final class WatchResponder: WatchSink, GuardedCall {
     private func reject(_ error: V2Error) {
         leaveGuard()
         if isStarted { return exchange.endStream() }
-        var body = ByteBuffer()
-        error.write(into: &body)
-        exchange.respond(error, body: body, clusterID.line(replica.status.clusterID))
+        exchange.respond(error, body: error.body, clusterID.line(replica.status.clusterID))
+    }
+}
+
+/// The read permission on which a v2 watch depends. It is rechecked whenever users or roles change, and the watch ends if it was
+/// revoked.
+struct WatchPermission {
+    /// Nil for a guest.
+    let user: AuthName?
+    /// The key as the client sent it.
+    let key: AuthName
+    let recursive: Bool
+
+    func isGranted(in access: AuthStores, policy: AccessPolicy) -> Bool {
+        policy.allows(.keys(.v2), in: access) && access.v2.allows(user, .read, key, recursive: recursive)
     }
 }

@@ -29,8 +29,7 @@ final class FairScheduler {
     private func scheduleRun() {
         if isScheduled { return }
         isScheduled = true
-        let scheduler = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: Self.pause) { scheduler.value.run() }
+        loop.assumeIsolated().scheduleTask(in: Self.pause, run)
     }
 
     private func run() {

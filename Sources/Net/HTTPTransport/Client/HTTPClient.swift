@@ -68,7 +68,10 @@ package struct HTTPClient: Sendable {
                 try Task.checkCancellation()
                 throw HTTPClientError.closedEarly(headReceived: false)
             }
-            return try await consume(HTTPClientResponseHead(head), HTTPClientBody(iterator))
+            let headers = HTTPClientHeaders(fields: Array(head.headers))
+            let response = HTTPClientResponseHead(
+                status: Int(head.status.code), reason: head.status.reasonPhrase, headers: headers)
+            return try await consume(response, HTTPClientBody(parts: iterator))
         }
     }
 
@@ -131,38 +134,20 @@ package struct HTTPClient: Sendable {
 }
 
 /// A streamed response body, in chunks of any size. It can be iterated only once.
-package struct HTTPClientBody: AsyncSequence {
-    package typealias Element = [UInt8]
+package struct HTTPClientBody: AsyncSequence, AsyncIteratorProtocol {
+    fileprivate var parts: NIOAsyncChannelInboundStream<HTTPClientResponsePart>.AsyncIterator
 
-    private let parts: NIOAsyncChannelInboundStream<HTTPClientResponsePart>.AsyncIterator
+    package func makeAsyncIterator() -> Self { self }
 
-    fileprivate init(_ parts: NIOAsyncChannelInboundStream<HTTPClientResponsePart>.AsyncIterator) {
-        self.parts = parts
-    }
-
-    package func makeAsyncIterator() -> AsyncIterator { AsyncIterator(parts: parts) }
-
-    package struct AsyncIterator: AsyncIteratorProtocol {
-        fileprivate var parts: NIOAsyncChannelInboundStream<HTTPClientResponsePart>.AsyncIterator
-
-        package mutating func next() async throws -> [UInt8]? {
-            while let part = try await parts.next() {
-                switch part {
-                case .head: continue
-                case .body(let buffer): return Array(buffer.readableBytesView)
-                case .end: return nil
-                }
+    package mutating func next() async throws -> [UInt8]? {
+        while let part = try await parts.next() {
+            switch part {
+            case .head: continue
+            case .body(let buffer): return Array(buffer.readableBytesView)
+            case .end: return nil
             }
-            try Task.checkCancellation()
-            throw HTTPClientError.closedEarly(headReceived: true)
         }
-    }
-}
-
-extension HTTPClientResponseHead {
-    fileprivate init(_ head: HTTPResponseHead) {
-        var headers = HTTPClientHeaders()
-        for (name, value) in head.headers { headers.append(name, value) }
-        self.init(status: Int(head.status.code), reason: head.status.reasonPhrase, headers: headers)
+        try Task.checkCancellation()
+        throw HTTPClientError.closedEarly(headReceived: true)
     }
 }

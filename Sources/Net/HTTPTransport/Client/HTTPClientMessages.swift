@@ -38,13 +38,11 @@ package struct HTTPClientDeadlines: Equatable, Sendable {
 
 /// Header fields in message order. Names are case-insensitive.
 package struct HTTPClientHeaders: Sendable, ExpressibleByDictionaryLiteral {
-    package private(set) var fields: [(name: String, value: String)] = []
+    package private(set) var fields: [(name: String, value: String)]
 
-    package init() {}
+    package init(fields: [(name: String, value: String)] = []) { self.fields = fields }
 
-    package init(dictionaryLiteral elements: (String, String)...) {
-        for (name, value) in elements { append(name, value) }
-    }
+    package init(dictionaryLiteral elements: (String, String)...) { fields = elements }
 
     package mutating func append(_ name: String, _ value: String) {
         fields.append((name: name, value: value))

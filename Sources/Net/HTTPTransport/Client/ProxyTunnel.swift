@@ -34,9 +34,8 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard !isFinished else { return context.fireChannelRead(data) }
-        var received = unwrapInboundIn(data)
-        response.writeBuffer(&received)
-        guard let end = Self.endOfHead(of: response.readableBytesView) else {
+        response.writeImmutableBuffer(unwrapInboundIn(data))
+        guard let end = response.readableBytesView.firstRange(of: "\r\n\r\n".utf8)?.upperBound else {
             if response.readableBytes > Self.maxResponseBytes { failTunnel("response head too large", context) }
             return
         }
@@ -48,7 +47,7 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
         guard (200..<300).contains(status) else { return failTunnel(statusLineParts.dropFirst().joined(separator: " "), context) }
         isFinished = true
         timer?.cancel()
-        response.moveReaderIndex(forwardBy: end)
+        response.moveReaderIndex(to: end)
         context.fireChannelActive()
         if response.readableBytes > 0 {
             context.fireChannelRead(wrapInboundOut(response))
@@ -60,11 +59,6 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
     func channelInactive(context: ChannelHandlerContext) {
         if !isFinished { failTunnel("EOF", context) }
         context.fireChannelInactive()
-    }
-
-    /// The length of the response head, including the empty line; nil if it is incomplete.
-    private static func endOfHead(of bytes: ByteBufferView) -> Int? {
-        bytes.firstRange(of: Array("\r\n\r\n".utf8)).map { bytes.distance(from: bytes.startIndex, to: $0.upperBound) }
     }
 
     private func failTunnel(_ reason: String, _ context: ChannelHandlerContext) {

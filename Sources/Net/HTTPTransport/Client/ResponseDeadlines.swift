@@ -26,9 +26,7 @@ final class ResponseDeadlines: ChannelInboundHandler {
 
     private let deadlines: Deadlines
     private var state: State
-    private var headTimer: Scheduled<Void>?
-    private var totalTimer: Scheduled<Void>?
-    private var handshakeTimer: Scheduled<Void>?
+    private var timers: [HTTPClientError.Phase: Scheduled<Void>] = [:]
 
     init(_ deadlines: Deadlines) {
         self.deadlines = deadlines
@@ -36,15 +34,15 @@ final class ResponseDeadlines: ChannelInboundHandler {
     }
 
     func channelActive(context: ChannelHandlerContext) {
-        headTimer = schedule(.head, at: deadlines.head, context: context)
-        totalTimer = schedule(.total, at: deadlines.total, context: context)
-        handshakeTimer = schedule(.connect, at: deadlines.handshake, context: context)
+        schedule(.head, at: deadlines.head, context: context)
+        schedule(.total, at: deadlines.total, context: context)
+        schedule(.connect, at: deadlines.handshake, context: context)
         context.fireChannelActive()
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case .handshaking = state, case .handshakeCompleted = event as? TLSUserEvent {
-            handshakeTimer?.cancel()
+            timers[.connect]?.cancel()
             state = .awaitingHead
         }
         context.fireUserInboundEventTriggered(event)
@@ -54,7 +52,7 @@ final class ResponseDeadlines: ChannelInboundHandler {
         switch unwrapInboundIn(data) {
         case .head:
             state = .inBody
-            headTimer?.cancel()
+            timers[.head]?.cancel()
         case .body: break
         case .end: finish()
         }
@@ -77,11 +75,9 @@ final class ResponseDeadlines: ChannelInboundHandler {
         .handshakeFailed(address: deadlines.address, reason: reason)
     }
 
-    private func schedule(
-        _ phase: HTTPClientError.Phase, at deadline: NIODeadline?, context: ChannelHandlerContext
-    ) -> Scheduled<Void>? {
-        guard let deadline else { return nil }
-        return context.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) {
+    private func schedule(_ phase: HTTPClientError.Phase, at deadline: NIODeadline?, context: ChannelHandlerContext) {
+        guard let deadline else { return }
+        timers[phase] = context.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) {
             self.fail(.timedOut(phase, address: self.deadlines.address), context: context)
         }
     }
@@ -95,9 +91,7 @@ final class ResponseDeadlines: ChannelInboundHandler {
 
     private func finish() {
         state = .finished
-        headTimer?.cancel()
-        totalTimer?.cancel()
-        handshakeTimer?.cancel()
+        for timer in timers.values { timer.cancel() }
     }
 }
 

@@ -86,10 +86,7 @@ extension HTTPConnection {
         case .bytes(let length):
             // A small body arrives with its head and usually needs no copy.
             if length <= HTTPServerLimits.maxUnchargedRequestBytes, let whole = withInput({ $0.readKeptSlice(length: length) }) {
-                var request = head.request
-                request.body = whole
-                request.bodyState = .complete
-                dispatch(request)
+                dispatch(head, body: whole)
             } else {
                 waitForBody(of: head, .bytes(remaining: length))
             }
@@ -124,7 +121,7 @@ extension HTTPConnection {
                 phase = .body(head, .bytes(remaining: remaining - part.readableBytes))
                 return false
             }
-            dispatchWithBody(head)
+            dispatch(head, body: exchange(&body, with: ByteBuffer()))
             return true
         case .chunked(var chunks):
             let maxBytes = listener.limits.maxBodyBytes(of: head.request)
@@ -132,19 +129,18 @@ extension HTTPConnection {
             case .incomplete:
                 phase = .body(head, .chunked(chunks))
                 return false
-            case .complete: dispatchWithBody(head)
+            case .complete: dispatch(head, body: exchange(&body, with: ByteBuffer()))
             case .tooLarge: dispatchTooLarge(head)
-            case .malformed: reject(.malformedBody)
+            case .malformed: reject(.malformed)
             }
             return true
         }
     }
 
-    private func dispatchWithBody(_ head: ParsedHead) {
+    private func dispatch(_ head: ParsedHead, body: ByteBuffer) {
         var request = head.request
         request.body = body
         request.bodyState = .complete
-        body = ByteBuffer()
         dispatch(request)
     }
 
@@ -180,7 +176,7 @@ extension HTTPConnection {
     func reject(_ error: HTTPRequestError) {
         let (code, text): (UInt16, StaticString) =
             switch error {
-            case .malformed, .malformedBody: (400, "400 Bad Request")
+            case .malformed: (400, "400 Bad Request")
             case .headTooLarge: (431, "431 Request Header Fields Too Large")
             case .unsupportedTransferCoding: (501, "501 Not Implemented: unsupported transfer encoding")
             case .unsupportedVersion: (505, "505 HTTP Version Not Supported: unsupported protocol version")

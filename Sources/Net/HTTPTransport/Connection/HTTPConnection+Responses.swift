@@ -131,8 +131,7 @@ extension HTTPConnection {
     /// Defers `process` to a later event-loop tick. The caller may be sending many responses, and the next request of this
     /// connection must not re-enter the responder.
     func processSoon() {
-        let connection = NIOLoopBound(self, eventLoop: eventLoop)
-        eventLoop.execute { connection.value.process() }
+        eventLoop.assumeIsolated().execute(process)
     }
 
     /// Closes once all output is sent. If the client may still be sending, a lingering close gives it time to read the response.
@@ -144,13 +143,10 @@ extension HTTPConnection {
         input = ByteBuffer()
         body = ByteBuffer()
         let closesOutputOnly = hasUnreadInput && !isInputClosed || isHTTP2
-        let connection = NIOLoopBound(self, eventLoop: eventLoop)
         let promise = context.eventLoop.makePromise(of: Void.self)
-        promise.futureResult.whenComplete { _ in
-            let connection = connection.value
-            let context = connection.context
-            connection.deadline = connection.listener.second + HTTPServerLimits.lingerSeconds
-            if closesOutputOnly { context?.close(mode: .output, promise: nil) } else { context?.close(promise: nil) }
+        promise.futureResult.assumeIsolated().whenComplete { [self] _ in
+            deadline = listener.second + HTTPServerLimits.lingerSeconds
+            self.context?.close(mode: closesOutputOnly ? .output : .all, promise: nil)
         }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer()), promise: promise)
         updateMemoryCharge(exactly: isHTTP2)

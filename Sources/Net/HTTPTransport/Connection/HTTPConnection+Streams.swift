@@ -33,10 +33,7 @@ extension HTTPConnection {
             pendingChunk = bytes
             return true
         }
-        if let pending = pendingChunk {
-            pendingChunk = nil
-            write(pending, context)
-        }
+        if let pending = pendingChunk.take() { write(pending, context) }
         if unflushedBytes > listener.limits.maxUnsentStreamBytes {
             // A single burst may exceed the limit, so only bytes that the socket did not accept count.
             flush()
@@ -114,10 +111,7 @@ extension HTTPConnection {
 
     func endStream() {
         guard let context, case .streaming = phase else { return }
-        if let pending = pendingChunk {
-            pendingChunk = nil
-            write(pending, context)
-        }
+        if let pending = pendingChunk.take() { write(pending, context) }
         if streamIsChunked { enqueueWrite(listener.endOfStream, to: context) }
         needsFlush = true
         finishResponse()

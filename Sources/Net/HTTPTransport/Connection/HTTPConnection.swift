@@ -138,7 +138,7 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
         self.context = context
         deadline = listener.second + listener.limits.headTimeoutSeconds
         // On a port with two protocols, this handler is added only after the first bytes have arrived.
-        if context.channel.isActive { recordRemoteAddress(context) }
+        if context.channel.isActive { remoteAddress = ClientAddress.text(context.remoteAddress) }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -154,12 +154,8 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     }
 
     func channelActive(context: ChannelHandlerContext) {
-        recordRemoteAddress(context)
-        context.fireChannelActive()
-    }
-
-    private func recordRemoteAddress(_ context: ChannelHandlerContext) {
         remoteAddress = ClientAddress.text(context.remoteAddress)
+        context.fireChannelActive()
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -241,33 +237,21 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
         closeAccount()
         listener.remove(self)
         onInputClosed = nil
-        let callback = onClose
-        onClose = nil
-        scheduleCallback(callback)
+        scheduleCallback(onClose.take())
         context.fireChannelInactive()
     }
 
-    func notifyInputClosed() {
-        let callback = onInputClosed
-        onInputClosed = nil
-        scheduleCallback(callback)
-    }
+    func notifyInputClosed() { scheduleCallback(onInputClosed.take()) }
 
     /// Runs the responder's callback in a later event-loop tick. A write can close the connection synchronously, and the callback
     /// must not re-enter the writer.
     private func scheduleCallback(_ callback: (() -> Void)?) {
-        guard let callback else { return }
-        let bound = NIOLoopBound(callback, eventLoop: eventLoop)
-        eventLoop.execute { bound.value() }
+        if let callback { eventLoop.assumeIsolated().execute(callback) }
     }
 
     /// Closes the connection. In the middle of a response no close_notify is sent, so that the client can detect the truncation.
     func close() {
-        guard let tlsSession else {
-            context?.close(promise: nil)
-            return
-        }
-        guard case .head = phase, pendingWrites.unsentBytes == 0 else { return tlsSession.socket.close() }
+        guard tlsSession != nil, case .head = phase, pendingWrites.unsentBytes == 0 else { return closeImmediately() }
         phase = .lingering
         deadline = listener.second + HTTPServerLimits.lingerSeconds
         context?.close(promise: nil)
@@ -284,7 +268,7 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
     }
 
     /// Closes without close_notify, to free the connection slot or its memory at once.
-    func closeImmediately() { if let tlsSession { tlsSession.socket.close() } else { context?.close(promise: nil) } }
+    func closeImmediately() { (tlsSession?.socket ?? context)?.close(promise: nil) }
 
     /// Called once a second.
     func checkDeadline() {

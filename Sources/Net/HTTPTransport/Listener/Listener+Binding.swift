@@ -1,20 +1,17 @@
 import Glibc
+import GoCompat
 import NIOCore
 import NIOPosix
 
 extension Listener {
     func bindChannel(to address: Address, _ security: PortSecurity) -> EventLoopFuture<any Channel> {
         switch address {
-        case .unix(let path): bootstrap(security).bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
-        case .tcp(let host, let port) where Self.isWildcardAddress(host): bindToAllInterfaces(port, security)
-        case .tcp(let host, let port): tcpBootstrap(security).bind(toHost: host, port: port)
+        case .unix(let path): return bootstrap(security).bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
+        case .tcp(let host, let port) where Self.isWildcardAddress(host):
+            let listener = NIOLoopBound(self, eventLoop: loop)
+            return ServerBootstrap.bindDualStack(port: port, on: loop) { listener.value.tcpBootstrap(security) }
+        case .tcp(let host, let port): return tcpBootstrap(security).bind(toHost: host, port: port)
         }
-    }
-
-    /// Binds to all IPv4 and IPv6 addresses, or to IPv4 only if the host has no IPv6.
-    private func bindToAllInterfaces(_ port: Int, _ security: PortSecurity) -> EventLoopFuture<any Channel> {
-        let listener = NIOLoopBound(self, eventLoop: loop)
-        return ServerBootstrap.bindDualStack(port: port, on: loop) { listener.value.tcpBootstrap(security) }
     }
 
     private func tcpBootstrap(_ security: PortSecurity) -> ServerBootstrap {
@@ -25,11 +22,7 @@ extension Listener {
 
     /// Go, and therefore etcd, treats `0.0.0.0`, any form of `::` and an empty host alike.
     private static func isWildcardAddress(_ host: String) -> Bool {
-        if host.isEmpty { return true }
-        var v4 = in_addr()
-        if inet_pton(AF_INET, host, &v4) == 1 { return v4.s_addr == 0 }
-        var v6 = in6_addr()
-        return inet_pton(AF_INET6, host, &v6) == 1 && withUnsafeBytes(of: v6) { $0.allSatisfy { $0 == 0 } }
+        host.isEmpty || HostAndPort.bytes(ofAddress: host)?.allSatisfy { $0 == 0 } == true
     }
 
     private func bootstrap(_ security: PortSecurity) -> ServerBootstrap {
@@ -111,11 +104,9 @@ private final class AcceptBackoff: ChannelInboundHandler {
     private func pause(_ context: ChannelHandlerContext) {
         isPaused = true
         setAccepting(false, context.channel)
-        let bound = NIOLoopBound((self, context.channel), eventLoop: context.eventLoop)
-        context.eventLoop.scheduleTask(in: .seconds(1)) {
-            let (pause, channel) = bound.value
-            pause.isPaused = false
-            pause.setAccepting(true, channel)
+        context.eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { [channel = context.channel] in
+            self.isPaused = false
+            self.setAccepting(true, channel)
         }
     }
 

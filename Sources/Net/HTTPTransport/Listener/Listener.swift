@@ -2,7 +2,6 @@ import Background
 import Glibc
 import GoCompat
 import NIOCore
-import NIOPosix
 import TLS
 
 /// Accepts client connections on any number of addresses and enforces their limits and deadlines.
@@ -14,6 +13,8 @@ package final class Listener {
         case tcp(host: String, port: Int)
         case unix(path: String)
     }
+
+    typealias Position = ChannelPipeline.SynchronousOperations.Position
 
     package let loop: any EventLoop
     package let limits: HTTPServerLimits
@@ -107,59 +108,42 @@ package final class Listener {
         }
         if group != nil { try channel.pipeline.syncOperations.addHandler(InputObserver(self)) }
         switch security {
-        case .plaintext: try startProtocol(channel, tlsSession: nil, after: nil)
-        case .encrypted(let policy):
-            try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: false))
-        case .both(let policy):
-            try startTLSNegotiation(channel, with: TLSNegotiator(listener: self, policy: policy, allowsPlaintext: true))
+        case .plaintext: try startProtocol(channel, tlsSession: nil, at: .last)
+        case .encrypted(let policy): try startTLSNegotiation(channel, policy, allowsPlaintext: false)
+        case .both(let policy): try startTLSNegotiation(channel, policy, allowsPlaintext: true)
         }
     }
 
     private func admitConnection(_ channel: any Channel) -> Bool {
-        group?.connections.admit(channel, limit: limits.maxConnections, orIf: evictForNewConnection)
+        group?.admit(channel, limit: limits.maxConnections, orIf: evictForNewConnection)
             ?? (connectionCount < limits.maxConnections || evictForNewConnection())
     }
 
-    private func startTLSNegotiation(_ channel: any Channel, with negotiator: TLSNegotiator) throws {
+    private func startTLSNegotiation(_ channel: any Channel, _ policy: TLSPolicy, allowsPlaintext: Bool) throws {
+        let negotiator = TLSNegotiator(listener: self, policy: policy, allowsPlaintext: allowsPlaintext)
+        try channel.pipeline.syncOperations.addHandler(negotiator)
         handshakes.inProgress.add(negotiator)
-        do {
-            try channel.pipeline.syncOperations.addHandler(negotiator)
-        } catch {
-            remove(negotiator)
-            throw error
-        }
     }
 
-    /// - Parameter predecessor: The handler after which the new ones are added; nil for an empty pipeline.
-    func startProtocol(_ channel: any Channel, tlsSession: TLSSessionInfo?, after predecessor: (any ChannelHandler)?) throws {
-        guard let secondaryProtocol else { return try addHTTP(to: channel, tlsSession: tlsSession, after: predecessor) }
+    func startProtocol(_ channel: any Channel, tlsSession: TLSSessionInfo?, at position: Position) throws {
+        guard let secondaryProtocol else { return try addHTTP(to: channel, tlsSession: tlsSession, at: position) }
         let handler = ProtocolSniffer(listener: self, secondary: secondaryProtocol, tlsSession: tlsSession)
+        try channel.pipeline.syncOperations.addHandler(handler, position: position)
         sniffedConnections.add(handler)
-        do {
-            try add(handler, to: channel, after: predecessor)
-        } catch {
-            remove(handler)
-            throw error
-        }
     }
 
-    func addHTTP(to channel: any Channel, tlsSession: TLSSessionInfo?, after handler: (any ChannelHandler)?) throws {
+    func addHTTP(to channel: any Channel, tlsSession: TLSSessionInfo?, at position: Position) throws {
         let memory = ConnectionMemory(budget, of: channel, commonName: tlsSession?.commonName ?? [])
         let connection = HTTPConnection(listener: self, account: MemoryAccount(memory))
-        connections.add(connection)
-        do {
-            if let tlsSession {
-                let writer = TLSWriteBuffer()
-                try add(writer, to: channel, after: handler)
-                connection.attachTLS(tlsSession, writer)
-                try add(connection, to: channel, after: writer)
-            } else {
-                try add(connection, to: channel, after: handler)
-            }
-        } catch {
-            remove(connection)
-            throw error
+        if let tlsSession {
+            let writer = TLSWriteBuffer()
+            try channel.pipeline.syncOperations.addHandler(writer, position: position)
+            connection.attachTLS(tlsSession, writer)
+            try channel.pipeline.syncOperations.addHandler(connection, position: .after(writer))
+        } else {
+            try channel.pipeline.syncOperations.addHandler(connection, position: position)
         }
+        connections.add(connection)
     }
 
     /// Serves the one request that `channel` carries for a stream of an HTTP/2 connection, in the syntax of HTTP/1.1.
@@ -177,20 +161,11 @@ package final class Listener {
     ) throws {
         guard !isDraining else { throw ChannelError.operationUnsupported }
         let connection = HTTPConnection(listener: self, account: account, carrier: socket)
-        try add(connection, to: channel, after: nil)
+        try channel.pipeline.syncOperations.addHandler(connection)
         streams.add(connection)
         guard mustYield else { return }
         connection.isAwaitingTimeSlice = true
         scheduler.add(connection)
-    }
-
-    private func add(_ handler: any ChannelHandler, to channel: any Channel, after predecessor: (any ChannelHandler)?) throws {
-        let pipeline = channel.pipeline.syncOperations
-        if let predecessor {
-            try pipeline.addHandler(handler, position: .after(predecessor))
-        } else {
-            try pipeline.addHandler(handler)
-        }
     }
 
     /// Counts a rejected TLS connection and reports it, subject to the rate limit.
@@ -210,17 +185,13 @@ package final class Listener {
     /// Sends the connection's pending chunk at the end of the event-loop tick, in one batch with those of other connections.
     func sendSoon(_ connection: HTTPConnection) {
         pendingSenders.append(connection)
-        guard pendingSenders.count == 1 else { return }
-        let listener = NIOLoopBound(self, eventLoop: loop)
-        loop.execute { listener.value.sendPendingChunks() }
+        if pendingSenders.count == 1 { loop.assumeIsolated().execute(sendPendingChunks) }
     }
 
     private func sendPendingChunks() {
-        var connections: [HTTPConnection] = []
-        swap(&connections, &pendingSenders)
         var senders: [HTTPConnection] = []
         var chunks: [FanOutSender.SocketWrite] = []
-        for connection in connections {
+        for connection in exchange(&pendingSenders, with: []) {
             guard let chunk = connection.takePendingChunk() else { continue }
             senders.append(connection)
             chunks.append(chunk)
@@ -245,16 +216,14 @@ package final class Listener {
     /// Closes all connections immediately.
     package func close() {
         drain()
-        timer?.cancel()
-        timer = nil
+        timer.take()?.cancel()
         for connection in connections.all + streams.all { connection.close() }
         for connection in sniffedConnections.all { connection.close() }
     }
 
     /// Returns the empty scratch buffer. The caller must store it back in `scratch`.
     func takeScratch() -> ByteBuffer {
-        var buffer = ByteBuffer()
-        swap(&buffer, &scratch)
+        var buffer = exchange(&scratch, with: ByteBuffer())
         if buffer.capacity > Self.maxScratchBytes { return ByteBufferAllocator().buffer(capacity: 2048) }
         buffer.clear(minimumCapacity: 1024)
         return buffer
@@ -262,10 +231,7 @@ package final class Listener {
 
     private func startTimer() {
         refreshDate()
-        let listener = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
-            listener.value.tick()
-        }
+        timer = loop.repeatTask(every: .seconds(1), tick)
     }
 
     /// Lets one second pass at once, so that a test of a timeout need not wait for it.

@@ -6,7 +6,8 @@ import Synchronization
 package final class ListenerGroup: Sendable {
     let loops: any EventLoopGroup
     let loopCount: Int
-    let connections = SharedCount()
+    /// The number of open connections on all loops.
+    private let connectionCount = Atomic(0)
     private let listeners = Mutex<[NIOLoopBound<Listener>]>([])
 
     package init(loops: any EventLoopGroup) {
@@ -21,19 +22,14 @@ package final class ListenerGroup: Sendable {
 
     /// The listener of the calling loop.
     var current: Listener? { listeners.withLock { $0.first { $0.eventLoop.inEventLoop } }?.value }
-}
-
-/// The number of open connections on all loops.
-final class SharedCount: Sendable {
-    private let count = Atomic(0)
 
     /// Counts `channel` until it closes. Returns false, and does not count it, if it exceeds `limit` and `isExempt` says no.
     func admit(_ channel: any Channel, limit: Int, orIf isExempt: () -> Bool) -> Bool {
-        guard count.add(1, ordering: .relaxed).newValue <= limit || isExempt() else {
-            count.subtract(1, ordering: .relaxed)
+        guard connectionCount.add(1, ordering: .relaxed).newValue <= limit || isExempt() else {
+            connectionCount.subtract(1, ordering: .relaxed)
             return false
         }
-        channel.closeFuture.whenComplete { _ in self.count.subtract(1, ordering: .relaxed) }
+        channel.closeFuture.whenComplete { _ in self.connectionCount.subtract(1, ordering: .relaxed) }
         return true
     }
 }

@@ -67,9 +67,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         deadline = listener.second + listener.limits.headTimeoutSeconds
     }
 
-    var isWaiting: Bool {
-        if case .waiting = phase { true } else { false }
-    }
+    var isWaiting: Bool { phase == .waiting }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
 
@@ -120,7 +118,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         phase = .handedOver
         listener.remove(self)
         do {
-            try listener.addHTTP(to: context.channel, tlsSession: tlsSession, after: self)
+            try listener.addHTTP(to: context.channel, tlsSession: tlsSession, at: .after(self))
         } catch {
             return context.close(promise: nil)
         }
@@ -149,7 +147,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
     }
 
     func close() {
-        if let tlsSession { tlsSession.socket.close() } else { context?.close(promise: nil) }
+        (tlsSession?.socket ?? context)?.close(promise: nil)
     }
 
     /// Called once a second.

@@ -21,17 +21,19 @@ struct ChunkedBody {
 
     /// Decodes the available bytes of `input` and appends the data to `body`.
     mutating func read(from input: inout ByteBuffer, into body: inout ByteBuffer, maxBytes: Int) -> Outcome {
+        (try? decode(from: &input, into: &body, maxBytes: maxBytes)) ?? .malformed
+    }
+
+    private mutating func decode(from input: inout ByteBuffer, into body: inout ByteBuffer, maxBytes: Int) throws -> Outcome {
         while true {
             switch state {
             case .sizeLine:
-                switch readLine(from: &input, maxBytes: HTTPServerLimits.maxChunkLineBytes) {
-                case .incomplete: return .incomplete
-                case .malformed: return .malformed
-                case .line(let line):
-                    guard let size = Self.parseSize(line.readableBytesUInt8Span) else { return .malformed }
-                    if size > maxBytes - body.readableBytes { return .tooLarge }
-                    state = size == 0 ? .trailers(bytes: 0) : .data(remaining: size)
+                guard let line = try readLine(from: &input, maxBytes: HTTPServerLimits.maxChunkLineBytes) else {
+                    return .incomplete
                 }
+                guard let size = Self.parseSize(line.readableBytesUInt8Span) else { return .malformed }
+                if size > maxBytes - body.readableBytes { return .tooLarge }
+                state = size == 0 ? .trailers(bytes: 0) : .data(remaining: size)
             case .data(let remaining):
                 guard let part = input.readSlice(length: min(remaining, input.readableBytes)), part.readableBytes > 0
                 else { return .incomplete }
@@ -39,47 +41,29 @@ struct ChunkedBody {
                 let rest = remaining - part.readableBytes
                 state = rest == 0 ? .dataEnd : .data(remaining: rest)
             case .dataEnd:
-                switch readLine(from: &input, maxBytes: 0) {
-                case .incomplete: return .incomplete
-                case .malformed: return .malformed
-                case .line: state = .sizeLine
-                }
+                guard try readLine(from: &input, maxBytes: 0) != nil else { return .incomplete }
+                state = .sizeLine
             case .trailers(let bytes):
-                switch readLine(from: &input, maxBytes: HTTPServerLimits.maxTrailerBytes - bytes) {
-                case .incomplete: return .incomplete
-                case .malformed: return .malformed
-                case .line(let line):
-                    if line.readableBytes == 0 { return .complete }
-                    state = .trailers(bytes: bytes + line.readableBytes + 2)
-                }
+                let maxLineBytes = HTTPServerLimits.maxTrailerBytes - bytes
+                guard let line = try readLine(from: &input, maxBytes: maxLineBytes) else { return .incomplete }
+                if line.readableBytes == 0 { return .complete }
+                state = .trailers(bytes: bytes + line.readableBytes + 2)
             }
         }
     }
 
-    private enum Line {
-        case incomplete
-        case malformed
-        case line(ByteBuffer)
-    }
-
     /// Reads a line and consumes its CRLF. A bare LF is malformed, because implementations disagree about its meaning here.
-    private func readLine(from input: inout ByteBuffer, maxBytes: Int) -> Line {
-        let length = Self.lengthOfLine(input.readableBytesUInt8Span, maxBytes: maxBytes)
-        guard let length else {
-            return input.readableBytes > maxBytes + 1 ? .malformed : .incomplete
+    ///
+    /// - Returns: Nil if the line is incomplete.
+    private func readLine(from input: inout ByteBuffer, maxBytes: Int) throws(HTTPRequestError) -> ByteBuffer? {
+        let view = input.readableBytesView.prefix(max(maxBytes, 0) + 2)
+        guard let end = view.firstIndex(of: UInt8(ascii: "\n")) else {
+            if input.readableBytes > maxBytes + 1 { throw .malformed }
+            return nil
         }
-        guard length >= 0, let line = input.readSlice(length: length) else { return .malformed }
-        input.moveReaderIndex(forwardBy: 2)
-        return .line(line)
-    }
-
-    /// Returns nil if no line ends within the limit, and -1 if the line ends without a CR.
-    private static func lengthOfLine(_ bytes: Span<UInt8>, maxBytes: Int) -> Int? {
-        let limit = min(bytes.count, max(maxBytes, 0) + 2)
-        for index in 0..<limit where bytes[index] == UInt8(ascii: "\n") {
-            return index > 0 && bytes[index - 1] == UInt8(ascii: "\r") ? index - 1 : -1
-        }
-        return nil
+        guard view[..<end].last == UInt8(ascii: "\r") else { throw .malformed }
+        input.moveReaderIndex(to: end + 1)
+        return ByteBuffer(view[..<(end - 1)])
     }
 
     private static func parseSize(_ line: Span<UInt8>) -> Int? {

@@ -59,9 +59,9 @@ package struct HTTPRequest {
 
     /// The request target as received, such as `/v2/keys/a?wait=true`. It is never empty and has no whitespace or control
     /// characters.
-    package func withTarget<Value>(_ body: (Span<UInt8>) -> Value) -> Value {
+    package func withTarget<Value, Failure>(_ body: (Span<UInt8>) throws(Failure) -> Value) throws(Failure) -> Value {
         let bytes = head.bytes
-        return body(bytes.readableBytesUInt8Span.extracting(head.fields.target))
+        return try body(bytes.readableBytesUInt8Span.extracting(head.fields.target))
     }
 
     /// Passes the first value of the field, without surrounding whitespace, to `body`. Returns nil if the field is absent.
@@ -81,20 +81,36 @@ package struct HTTPRequest {
         } ?? false
     }
 
-    var isFromWebPage: Bool { head.fields.origin != nil || withField(.fetchSite) { !$0.equalsIgnoringCase("none") } == true }
+    var isFromWebPage: Bool { head.fields[.origin] != nil || withField(.fetchSite) { !$0.equalsIgnoringCase("none") } == true }
 
     package func bytes(of field: HTTPField) -> [UInt8]? {
-        withField(field) { span in
-            var copy: [UInt8] = []
-            copy.reserveCapacity(span.count)
-            for index in span.indices { copy.append(span[index]) }
-            return copy
+        withField(field) { span in span.withUnsafeBufferPointer { Array($0) } }
+    }
+}
+
+/// The request head as received, for forwarding. The parser has ensured that it has no folded lines and no control characters
+/// except tabs.
+extension HTTPRequest {
+    package var method: String {
+        String(decoding: head.bytes.readableBytesView.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self)
+    }
+
+    package var target: String { withTarget { target in target.withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) } } }
+
+    /// All header fields in order, including repeated ones, without whitespace around the values.
+    package var allFields: [(name: String, value: String)] {
+        head.bytes.readableBytesView.split(separator: UInt8(ascii: "\n")).dropFirst().compactMap { line in
+            guard let colon = line.firstIndex(of: UInt8(ascii: ":")) else { return nil }
+            var value = line[line.index(after: colon)...]
+            while let first = value.first, Token.isBlank(first) { value.removeFirst() }
+            while let last = value.last, Token.isBlank(last) || last == UInt8(ascii: "\r") { value.removeLast() }
+            return (String(decoding: line[..<colon], as: UTF8.self), String(decoding: value, as: UTF8.self))
         }
     }
 }
 
 /// The header fields that responders can look up. The parser records the positions of only these.
-package enum HTTPField: Sendable {
+package enum HTTPField: Int, Sendable {
     case host, contentType, origin, authorization
     /// `Sec-Fetch-Site`, which browsers also send where they omit `Origin`. It is `none` if the user, not a page, asked.
     case fetchSite
@@ -109,25 +125,13 @@ package enum HTTPField: Sendable {
 /// The positions of the target and the known fields, as offsets from the start of the head.
 struct HeadFields {
     var target = 0..<0
-    var host: Range<Int>?
-    var contentType: Range<Int>?
-    var origin: Range<Int>?
-    var fetchSite: Range<Int>?
-    var authorization: Range<Int>?
-    var hasLeader: Range<Int>?
-    var token: Range<Int>?
-    var clientAPIVersion: Range<Int>?
+    /// One element for each `HTTPField`.
+    private var ranges = InlineArray<8, Range<Int>?>(repeating: nil)
 
-    subscript(field: HTTPField) -> Range<Int>? {
-        switch field {
-        case .host: host
-        case .contentType: contentType
-        case .origin: origin
-        case .fetchSite: fetchSite
-        case .authorization: authorization
-        case .hasLeader: hasLeader
-        case .token: token
-        case .clientAPIVersion: clientAPIVersion
-        }
+    subscript(field: HTTPField) -> Range<Int>? { ranges[field.rawValue] }
+
+    /// Only the first occurrence of a field counts.
+    mutating func record(_ field: HTTPField, at range: Range<Int>) {
+        if self[field] == nil { ranges[field.rawValue] = range }
     }
 }

@@ -35,7 +35,7 @@ struct HeadLines {
             start = lineFeed + 1
         }
         // RFC 9112 §3.2: an HTTP/1.1 request must have exactly one `Host` field.
-        if minorVersion > 0, fields.host == nil { throw .malformed }
+        if minorVersion > 0, fields[.host] == nil { throw .malformed }
         if isChunked, contentLength != nil || minorVersion == 0 { throw .malformed }
     }
 
@@ -80,18 +80,16 @@ struct HeadLines {
         while index < line.upperBound, Token.contains(head[index]) { index += 1 }
         let name = line.lowerBound..<index
         guard !name.isEmpty, index < line.upperBound, head[index] == UInt8(ascii: ":") else { throw .malformed }
-        var start = index + 1
-        var end = line.upperBound
-        while start < end, Token.isBlank(head[start]) { start += 1 }
-        while end > start, Token.isBlank(head[end - 1]) { end -= 1 }
-        var position = start
+        let value = head.trimmingBlanks((index + 1)..<line.upperBound)
+        let end = value.upperBound
+        var position = value.lowerBound
         while position < end {
             // The scan stops at the line feed at the latest.
             position = head.skip(from: position) { $0.mask(below: 0x20) | $0.mask(of: 0x7f) }
             if position < end, head[position] < 0x20 && head[position] != 9 || head[position] == 0x7f { throw .malformed }
             position += 1
         }
-        try recordField(name: head.extracting(name), value: head.extracting(start..<end), at: start..<end)
+        try recordField(name: head.extracting(name), value: head.extracting(value), at: value)
     }
 
     /// Switches on the length of the name first, which discards most fields without a comparison.
@@ -100,23 +98,25 @@ struct HeadLines {
     ) throws(HTTPRequestError) {
         switch name.count {
         case 4 where name.equalsIgnoringCase("host"):
-            if fields.host != nil { throw .malformed }
-            fields.host = range
+            if fields[.host] != nil { throw .malformed }
+            fields.record(.host, at: range)
         case 6 where name.equalsIgnoringCase("origin"):
-            if fields.origin == nil { fields.origin = range }
+            fields.record(.origin, at: range)
         case 6 where name.equalsIgnoringCase("expect"):
             guard value.equalsIgnoringCase("100-continue") else { throw .unsupportedExpectation }
             expectsContinue = true
         case 10 where name.equalsIgnoringCase("connection"):
             parseConnectionOptions(value)
         case 12 where name.equalsIgnoringCase("content-type"):
-            if fields.contentType == nil { fields.contentType = range }
+            fields.record(.contentType, at: range)
         case 13 where name.equalsIgnoringCase("authorization"):
-            if fields.authorization == nil { fields.authorization = range }
+            fields.record(.authorization, at: range)
         case 14 where name.equalsIgnoringCase("sec-fetch-site"):
-            if fields.fetchSite == nil { fields.fetchSite = range }
+            fields.record(.fetchSite, at: range)
         case 14 where name.equalsIgnoringCase("content-length"):
-            guard let length = value.decimal, contentLength == nil || contentLength == length else { throw .malformed }
+            guard let length = value.decimal.flatMap(Int.init(exactly:)), contentLength ?? length == length else {
+                throw .malformed
+            }
             contentLength = length
         case 17 where name.equalsIgnoringCase("transfer-encoding"):
             if isChunked { throw .malformed }
@@ -124,11 +124,11 @@ struct HeadLines {
             isChunked = true
         case 19 where name.equalsIgnoringCase("grpc-metadata-token"),
             27 where name.equalsIgnoringCase("grpc-metadata-authorization"):
-            if fields.token == nil { fields.token = range }
+            fields.record(.token, at: range)
         case 23 where name.equalsIgnoringCase("grpc-metadata-hasleader"):
-            if fields.hasLeader == nil { fields.hasLeader = range }
+            fields.record(.hasLeader, at: range)
         case 32 where name.equalsIgnoringCase("grpc-metadata-client-api-version"):
-            if fields.clientAPIVersion == nil { fields.clientAPIVersion = range }
+            fields.record(.clientAPIVersion, at: range)
         default:
             break
         }
@@ -137,11 +137,7 @@ struct HeadLines {
     private mutating func parseConnectionOptions(_ value: Span<UInt8>) {
         var start = 0
         for index in 0...value.count where index == value.count || value[index] == UInt8(ascii: ",") {
-            var option = start..<index
-            while !option.isEmpty, Token.isBlank(value[option.lowerBound]) { option = option.lowerBound + 1..<option.upperBound }
-            while !option.isEmpty, Token.isBlank(value[option.upperBound - 1]) {
-                option = option.lowerBound..<option.upperBound - 1
-            }
+            let option = value.trimmingBlanks(start..<index)
             if value.extracting(option).equalsIgnoringCase("close") { wantsClose = true }
             if value.extracting(option).equalsIgnoringCase("keep-alive") { wantsKeepAlive = true }
             start = index + 1

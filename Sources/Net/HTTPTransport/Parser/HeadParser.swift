@@ -76,7 +76,6 @@ enum HTTPRequestError: Error {
     case unsupportedTransferCoding
     case unsupportedVersion
     case unsupportedExpectation
-    case malformedBody
 }
 
 /// A parsed request head and the framing of its body.

@@ -58,14 +58,23 @@ extension Span where Element == UInt8 {
         }
     }
 
+    /// The range without its leading and trailing blanks.
+    package func trimmingBlanks(_ range: Range<Int>) -> Range<Int> {
+        var start = range.lowerBound
+        var end = range.upperBound
+        while start < end, Token.isBlank(self[start]) { start += 1 }
+        while end > start, Token.isBlank(self[end - 1]) { end -= 1 }
+        return start..<end
+    }
+
     /// The bytes as a decimal number; nil if they are empty, contain a non-digit or overflow.
-    package var decimal: Int? {
+    package var decimal: UInt64? {
         guard !isEmpty else { return nil }
-        var number = 0
+        var number: UInt64 = 0
         for index in indices {
             guard Token.isDigit(self[index]) else { return nil }
             let (tens, isTooLong) = number.multipliedReportingOverflow(by: 10)
-            let (sum, isTooLarge) = tens.addingReportingOverflow(Int(self[index] - UInt8(ascii: "0")))
+            let (sum, isTooLarge) = tens.addingReportingOverflow(UInt64(self[index] - UInt8(ascii: "0")))
             if isTooLong || isTooLarge { return nil }
             number = sum
         }

@@ -16,9 +16,9 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
 
     private enum Phase {
         case waiting
-        case handshaking(NIOSSLServerHandler, TLSSocketHandle)
+        case handshaking(NIOSSLServerHandler, socket: ChannelHandlerContext)
         /// The handshake is complete, and DNS lookups are checking the certificate against the client's address.
-        case resolvingNames(TLSSocketHandle)
+        case resolvingNames(socket: ChannelHandlerContext)
         case handedOver
     }
 
@@ -61,9 +61,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         case .waiting: handleFirstBytes(context, with: unwrapInboundIn(data))
         // The TLS handler passes on no data before the handshake is complete.
         case .handshaking: break
-        case .resolvingNames:
-            var received = unwrapInboundIn(data)
-            input.writeBuffer(&received)
+        case .resolvingNames: input.writeImmutableBuffer(unwrapInboundIn(data))
         case .handedOver: context.fireChannelRead(data)
         }
     }
@@ -95,7 +93,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
             let offersHTTP2 = listener.secondaryProtocol?.isHTTP2 ?? false
             let pipeline = context.pipeline.syncOperations
             let handler = try policy.addServerHandlers(to: pipeline, before: self, offersHTTP2: offersHTTP2)
-            phase = .handshaking(handler, try TLSSocketHandle(of: handler, in: pipeline))
+            phase = .handshaking(handler, socket: try pipeline.context(handler: handler))
             // Replay the bytes from the head of the pipeline, through the new TLS handler.
             pipeline.fireChannelRead(NIOAny(bytes))
         } catch {
@@ -109,7 +107,9 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
             if case .some(.inputClosed) = event as? ChannelEvent { return close() }
         case .handshaking(let handler, let socket):
             // The listener recognizes HTTP/2 by its connection preface, so the ALPN result is not needed.
-            if case .some(.handshakeCompleted) = event as? TLSUserEvent { return checkAdmission(context, handler, socket) }
+            if case .some(.handshakeCompleted) = event as? TLSUserEvent {
+                return checkAdmission(context, handler, socket: socket)
+            }
             // Any cause has already been delivered to `errorCaught`.
             if case .some(.inputClosed) = event as? ChannelEvent { return close() }
         case .handedOver: break
@@ -117,41 +117,38 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         context.fireUserInboundEventTriggered(event)
     }
 
-    private func checkAdmission(_ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, _ socket: TLSSocketHandle) {
+    private func checkAdmission(_ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, socket: ChannelHandlerContext) {
         let address = context.remoteAddress?.ipAddress
         switch policy.checkAdmission(handler.peerCertificate, from: address) {
         case .admitted(let info): admit(context, socket, info)
         case .rejected(let reason): reject(reason)
         case .needsDNSLookup(let info):
-            phase = .resolvingNames(socket)
-            let bound = NIOLoopBound(self, eventLoop: listener.loop)
+            phase = .resolvingNames(socket: socket)
             let timeout = TimeAmount.seconds(Int64(listener.limits.handshakeTimeoutSeconds))
-            NameResolver.certificates.admit(info, from: address ?? "", within: timeout, on: listener.loop).whenComplete {
-                result in
-                let negotiator = bound.value
-                guard case .resolvingNames(let socket) = negotiator.phase, let context = negotiator.context else { return }
+            let admission = NameResolver.certificates.admit(info, from: address ?? "", within: timeout, on: listener.loop)
+            admission.assumeIsolated().whenComplete { result in
+                guard case .resolvingNames(let socket) = self.phase, let context = self.context else { return }
                 switch result {
-                case .success(.admitted(let info)): negotiator.admit(context, socket, info)
-                case .success(.rejected(let reason)): negotiator.reject(reason)
-                case .success(.needsDNSLookup), .failure: negotiator.reject(TLSPolicy.dnsTimeoutMessage)
+                case .success(.admitted(let info)): self.admit(context, socket, info)
+                case .success(.rejected(let reason)): self.reject(reason)
+                case .success(.needsDNSLookup), .failure: self.reject(TLSPolicy.dnsTimeoutMessage)
                 }
             }
         }
     }
 
-    private func admit(_ context: ChannelHandlerContext, _ socket: TLSSocketHandle, _ info: CertificateInfo?) {
+    private func admit(_ context: ChannelHandlerContext, _ socket: ChannelHandlerContext, _ info: CertificateInfo?) {
         // A certificate identifies a user only if client certificates are required, as in etcd.
         let name = policy.settings.requiresCertificate ? info?.commonName ?? "" : ""
         handOver(from: context, tlsSession: TLSSessionInfo(socket: socket, commonName: Array(name.utf8)))
     }
 
     private func handOver(from context: ChannelHandlerContext, tlsSession: TLSSessionInfo?) {
-        let buffered = input
-        input = ByteBuffer()
+        let buffered = exchange(&input, with: ByteBuffer())
         phase = .handedOver
         listener.remove(self)
         do {
-            try listener.startProtocol(context.channel, tlsSession: tlsSession, after: self)
+            try listener.startProtocol(context.channel, tlsSession: tlsSession, at: .after(self))
         } catch {
             return close()
         }
@@ -174,10 +171,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         case .waiting, .resolvingNames: close()
         case .handshaking:
             // A disconnect during the handshake is not logged, because port scanners and load balancers cause many.
-            if let reason = TLSErrorText.text(error), reason != "EOF" {
-                listener.reportRejectedHandshake(context.remoteAddress, reason)
-            }
-            close()
+            if let reason = TLSErrorText.text(error), reason != "EOF" { reject(reason) } else { close() }
         case .handedOver: context.fireErrorCaught(error)
         }
     }
@@ -192,7 +186,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         switch phase {
         case .handshaking(_, let socket), .resolvingNames(let socket):
             // The TLS handler has already written its alert, if any.
-            socket.close()
+            socket.close(promise: nil)
         case .waiting, .handedOver: context?.close(promise: nil)
         }
     }

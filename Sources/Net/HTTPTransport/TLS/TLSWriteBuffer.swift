@@ -15,7 +15,8 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
     private var flushedCount = 0
     /// Bytes that have not been passed to the TLS handler yet.
     private(set) var queuedBytes = 0
-    private var isFull = false
+    /// False from the time the queue exceeds the high watermark until it is empty.
+    private(set) var isWritable = true
     private var isPumping = false
 
     /// With TLS overhead a chunk fits into 32 KiB, the size of the buffer that NIOSSL then retains.
@@ -23,14 +24,11 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
     /// After this many bytes the handler yields the event loop to other connections.
     private static let maxBytesPerTick = 1 << 20
 
-    /// False from the time the queue exceeds the high watermark until it is empty.
-    var isWritable: Bool { !isFull }
-
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         let buffer = unwrapOutboundIn(data)
         queue.append((buffer, promise))
         queuedBytes += buffer.readableBytes
-        if queuedBytes > HTTPServerLimits.writeHighWatermark { isFull = true }
+        if queuedBytes > HTTPServerLimits.writeHighWatermark { isWritable = false }
     }
 
     func flush(context: ChannelHandlerContext) {
@@ -41,7 +39,7 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         if context.channel.isWritable {
             pump(context)
-            if queuedBytes == 0 { isFull = false }
+            if queuedBytes == 0 { isWritable = true }
         }
         context.fireChannelWritabilityChanged()
     }
@@ -65,11 +63,9 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
         var remainingBytes = Self.maxBytesPerTick
         while flushedCount > 0, context.channel.isWritable {
             guard remainingBytes > 0 else {
-                let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-                return context.eventLoop.execute {
-                    let (writer, context) = bound.value
-                    writer.pump(context)
-                    writer.notifyIfDrained(context)
+                return context.eventLoop.assumeIsolated().execute {
+                    self.pump(context)
+                    self.notifyIfDrained(context)
                 }
             }
             remainingBytes -= writeChunk(context)
@@ -79,8 +75,8 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
     }
 
     private func notifyIfDrained(_ context: ChannelHandlerContext) {
-        guard isFull, queuedBytes == 0, context.channel.isWritable else { return }
-        isFull = false
+        guard !isWritable, queuedBytes == 0, context.channel.isWritable else { return }
+        isWritable = true
         context.fireChannelWritabilityChanged()
     }
 

@@ -83,18 +83,14 @@ package struct RevocationList: Sendable {
 /// The fields of `CertificateList` (RFC 5280 §5.1) that the revocation check needs.
 private struct SignedList {
     let document: SignedDocument
-    private(set) var issuer: [UInt8] = []
+    let issuer: [UInt8]
     private(set) var serials: [[UInt8]] = []
 
     init(_ der: [UInt8]) throws {
         document = try SignedDocument(der)
-        try read(document.contents.content)
-    }
-
-    /// Parses `TBSCertList`: optional version, signature algorithm, issuer, one or two times, and the revoked certificates.
-    private mutating func read(_ contents: ArraySlice<UInt8>) throws(TLSError) {
-        var fields = DERReader(contents)
-        if fields.nextTag == .integer { _ = try fields.next(.integer) }
+        // `TBSCertList`: optional version, signature algorithm, issuer, one or two times, and the revoked certificates.
+        var fields = DERReader(document.contents.content)
+        _ = try fields.nextIfPresent(.integer)
         _ = try fields.next(.sequence)
         issuer = Array(try fields.next(.sequence).encoded)
         while let tag = fields.nextTag {

@@ -21,13 +21,15 @@ package final class CredentialCache {
         let isValid: Bool
     }
 
+    private typealias CacheKey = HMAC<SHA256>.MAC
+
     package let hasher: PasswordHasher
     private let hashOfUser: (AuthName) -> AuthName?
     /// A per-process HMAC key, so that the cache keys are useless outside this process.
     private let secret = SymmetricKey(size: .bits256)
-    private var results: [Data32: CachedResult] = [:]
-    private var guesses = RecentGuesses<Data32>()
-    private let waiting: SharedChecks<Data32, Verdict>
+    private var results: [CacheKey: CachedResult] = [:]
+    private var guesses = RecentGuesses<CacheKey>()
+    private let waiting: SharedChecks<CacheKey, Verdict>
     /// Checked for unknown users, so that they take as long as a wrong password.
     private let dummyHash: AuthName
 
@@ -72,7 +74,7 @@ package final class CredentialCache {
     }
 
     /// The verdict that the client may learn without waiting for its turn.
-    private func promptVerdict(_ cacheKey: Data32, of user: AuthName, from address: [UInt8]) -> Verdict? {
+    private func promptVerdict(_ cacheKey: CacheKey, of user: AuthName, from address: [UInt8]) -> Verdict? {
         switch cachedVerdict(cacheKey, of: user) {
         case .invalid: return .invalid
         case .valid: return guesses.hasOther(than: cacheKey, of: user, from: address, at: hasher.loop.now) ? nil : .valid
@@ -83,11 +85,11 @@ package final class CredentialCache {
     }
 
     /// The length prefix distinguishes user `a` with password `bc` from user `ab` with password `c`.
-    private func cacheKey(_ password: [UInt8], of user: AuthName) -> Data32 {
-        Data32(HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret))
+    private func cacheKey(_ password: [UInt8], of user: AuthName) -> CacheKey {
+        HMAC<SHA256>.authenticationCode(for: Array("\(user.count):".utf8) + user + password, using: secret)
     }
 
-    private func cachedVerdict(_ cacheKey: Data32, of user: AuthName) -> Verdict? {
+    private func cachedVerdict(_ cacheKey: CacheKey, of user: AuthName) -> Verdict? {
         guard let result = results[cacheKey] else { return nil }
         guard (hashOfUser(user) ?? dummyHash) == result.hash else {
             results[cacheKey] = nil
@@ -96,7 +98,7 @@ package final class CredentialCache {
         return result.isValid ? .valid : .invalid
     }
 
-    private func storeResult(_ cacheKey: Data32, of user: AuthName, _ result: CachedResult) {
+    private func storeResult(_ cacheKey: CacheKey, of user: AuthName, _ result: CachedResult) {
         // Evict failures first, since valid clients return soon. Clearing the cache occasionally is simpler than LRU.
         if results.count >= CredentialCache.maxResults { results = results.filter { $0.value.isValid } }
         if results.count >= CredentialCache.maxResults { results = [:] }
@@ -104,22 +106,4 @@ package final class CredentialCache {
         // The password may have changed during the check.
         waiting.complete(cacheKey, cachedVerdict(cacheKey, of: user) ?? .invalid)
     }
-}
-
-/// A 32-byte dictionary key.
-private struct Data32: Hashable {
-    private let words: (UInt64, UInt64, UInt64, UInt64)
-
-    init(_ mac: HMAC<SHA256>.MAC) {
-        words = mac.withUnsafeBytes { bytes in
-            func word(_ index: Int) -> UInt64 {
-                bytes.count >= (index + 1) * 8 ? bytes.loadUnaligned(fromByteOffset: index * 8, as: UInt64.self) : 0
-            }
-            return (word(0), word(1), word(2), word(3))
-        }
-    }
-
-    static func == (left: Data32, right: Data32) -> Bool { left.words == right.words }
-
-    func hash(into hasher: inout Hasher) { hasher.combine(words.0) }
 }

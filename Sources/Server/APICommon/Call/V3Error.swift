@@ -103,7 +103,6 @@ extension V3Error {
 // The MVCC store.
 extension V3Error {
     package static let compacted = V3Error(.outOfRange, "etcdserver: mvcc: required revision has been compacted")
-    static let futureRevision = V3Error(.outOfRange, "etcdserver: mvcc: required revision is a future revision")
     package static let noSpace = V3Error(.resourceExhausted, "etcdserver: mvcc: database space exceeded")
 
     package static func deletionTooLarge(keys: Int64, maxKeys: Int64) -> V3Error {
@@ -115,16 +114,15 @@ extension V3Error {
 
     package static let corrupt = V3Error(.dataLoss, "etcdserver: corrupt cluster")
     package static let leaseNotFound = V3Error(.notFound, "etcdserver: requested lease not found")
-    package static let leaseExists = V3Error(.failedPrecondition, "etcdserver: lease already exists")
     package static let leaseTooLong = V3Error(.outOfRange, "etcdserver: too large lease TTL")
 
     package init(_ error: MVCCError) {
         switch error {
         case .compacted: self = .compacted
-        case .futureRevision: self = .futureRevision
+        case .futureRevision: self.init(.outOfRange, "etcdserver: mvcc: required revision is a future revision")
         case .keyNotFound: self = .keyNotFound
         case .leaseNotFound: self = .leaseNotFound
-        case .leaseExists: self = .leaseExists
+        case .leaseExists: self.init(.failedPrecondition, "etcdserver: lease already exists")
         case .noSpace: self = .noSpace
         case .corrupt: self = .corrupt
         }
@@ -187,14 +185,9 @@ extension V3Error {
 
 // Users and roles.
 extension V3Error {
-    package static let rootUserMissing = V3Error(.failedPrecondition, "etcdserver: root user does not exist")
-    package static let rootRoleMissing = V3Error(.failedPrecondition, "etcdserver: root user does not have root role")
-    package static let userExists = V3Error(.failedPrecondition, "etcdserver: user name already exists")
     package static let userEmpty = V3Error(.invalidArgument, "etcdserver: user name is empty")
     package static let userNotFound = V3Error(.failedPrecondition, "etcdserver: user name not found")
-    package static let roleExists = V3Error(.failedPrecondition, "etcdserver: role name already exists")
     package static let roleNotFound = V3Error(.failedPrecondition, "etcdserver: role name not found")
-    package static let roleEmpty = V3Error(.invalidArgument, "etcdserver: role name is empty")
     package static let authenticationFailed = V3Error(
         .invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
     package static let permissionNotGiven = V3Error(.invalidArgument, "etcdserver: permission not given")
@@ -203,26 +196,23 @@ extension V3Error {
     package var mayBeStale: Bool { self == .permissionDenied || self == .noSpace || self == .corrupt || self == .userEmpty }
 
     package static let permissionDenied = V3Error(.permissionDenied, "etcdserver: permission denied")
-    package static let roleNotGranted = V3Error(.failedPrecondition, "etcdserver: role is not granted to the user")
-    package static let permissionNotGranted = V3Error(.failedPrecondition, "etcdserver: permission is not granted to the role")
     package static let authenticationOff = V3Error(.failedPrecondition, "etcdserver: authentication is not enabled")
     package static let tokenInvalid = V3Error(.unauthenticated, "etcdserver: invalid auth token")
-    package static let managementInvalid = V3Error(.invalidArgument, "etcdserver: invalid auth management")
     package static let authRevisionOld = V3Error(.invalidArgument, "etcdserver: revision of auth store is old")
 
     package init(_ error: V3AuthError) {
         switch error {
         case .userNameIsEmpty: self = .userEmpty
-        case .userExists: self = .userExists
+        case .userExists: self.init(.failedPrecondition, "etcdserver: user name already exists")
         case .noSuchUser: self = .userNotFound
-        case .roleNameIsEmpty: self = .roleEmpty
-        case .roleExists: self = .roleExists
+        case .roleNameIsEmpty: self.init(.invalidArgument, "etcdserver: role name is empty")
+        case .roleExists: self.init(.failedPrecondition, "etcdserver: role name already exists")
         case .noSuchRole: self = .roleNotFound
-        case .roleNotGranted: self = .roleNotGranted
-        case .rangeNotGranted: self = .permissionNotGranted
-        case .noRootUser: self = .rootUserMissing
-        case .rootHasNoRole: self = .rootRoleMissing
-        case .cannotRemoveRoot: self = .managementInvalid
+        case .roleNotGranted: self.init(.failedPrecondition, "etcdserver: role is not granted to the user")
+        case .rangeNotGranted: self.init(.failedPrecondition, "etcdserver: permission is not granted to the role")
+        case .noRootUser: self.init(.failedPrecondition, "etcdserver: root user does not exist")
+        case .rootHasNoRole: self.init(.failedPrecondition, "etcdserver: root user does not have root role")
+        case .cannotRemoveRoot: self.init(.invalidArgument, "etcdserver: invalid auth management")
         case .notEnabled: self = .authenticationOff
         case .oldRevision: self = .authRevisionOld
         case .limitExceeded:

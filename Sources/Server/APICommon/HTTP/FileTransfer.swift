@@ -1,7 +1,9 @@
 import Background
 import Codec
 import Glibc
+import GoCompat
 import HTTPTransport
+import Logging
 import NIOCore
 
 /// Streams a file or a backup as a response body. Each chunk is read on the thread pool after the previous one has been written
@@ -32,10 +34,7 @@ package final class FileTransfer {
     }
 
     package func start() {
-        let transfer = NIOLoopBound(self, eventLoop: exchange.eventLoop)
-        task = exchange.eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
-            transfer.value.evictIfSlow()
-        }
+        task = exchange.eventLoop.repeatTask(every: .seconds(1), evictIfSlow)
         sendNext()
     }
 
@@ -81,6 +80,14 @@ package final class FileTransfer {
 }
 
 extension CopySource {
+    /// Logs who receives this copy of all keys and password hashes. Call it before the first byte, since a part may be all they want.
+    ///
+    /// - Parameter recipient: The address, with the user or the member if there is one.
+    package func logDownload(by recipient: [UInt8], through route: String) {
+        Logger(label: "etcdserver").notice(
+            "sending a copy of the state (\(size) bytes) to \(GoFormat.quoted(recipient)) through \(route)")
+    }
+
     /// The bytes of an open file, which the caller keeps open and closes.
     package init(descriptor: Int32, size: UInt64) {
         self.init(size: size) { offset, count in

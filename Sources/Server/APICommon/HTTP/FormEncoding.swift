@@ -7,7 +7,7 @@ package enum FormEncoding {
     package struct SyntaxError: Error {
         package let cause: [UInt8]
 
-        package init(cause: [UInt8]) { self.cause = cause }
+        package init(_ cause: String) { self.cause = Array(cause.utf8) }
     }
 
     /// Returns the next pair without decoding it. A name without `=` has an empty value, and empty segments are skipped.
@@ -24,7 +24,7 @@ package enum FormEncoding {
         // Search only within the pair; otherwise parsing would be quadratic in the number of pairs.
         let pair = text.extracting(start..<offset)
         if pair.firstIndex(UInt8(ascii: ";"), from: 0) != nil {
-            throw SyntaxError(cause: Array("invalid semicolon separator in query"))
+            throw SyntaxError("invalid semicolon separator in query")
         }
         let equals = pair.firstIndex(UInt8(ascii: "="), from: 0).map { start + $0 }
         guard let equals else { return (start..<offset, offset..<offset) }
@@ -44,9 +44,10 @@ package enum FormEncoding {
             case UInt8(ascii: "+"):
                 decoded.append(UInt8(ascii: " "))
             case UInt8(ascii: "%"):
-                guard index + 1 < text.count, let high = Hex.value(text[index]),
-                    let low = Hex.value(text[index + 1])
-                else { throw badEscape(text.extracting((index - 1)..<min(index + 2, text.count))) }
+                guard index + 1 < text.count, let high = Hex.value(text[index]), let low = Hex.value(text[index + 1]) else {
+                    let escape = text.extracting((index - 1)..<min(index + 2, text.count)).array
+                    throw SyntaxError("invalid URL escape \(GoFormat.quoted(escape))")
+                }
                 decoded.append(high << 4 | low)
                 index += 2
             default:
@@ -64,10 +65,5 @@ package enum FormEncoding {
     package static func firstEscape(_ text: Span<UInt8>) -> Int? {
         let percent = text.firstIndex(UInt8(ascii: "%"), from: 0)
         return text.extracting(..<(percent ?? text.count)).firstIndex(UInt8(ascii: "+"), from: 0) ?? percent
-    }
-
-    /// Builds `invalid URL escape "%zz"`, with Go's quoting.
-    private static func badEscape(_ escape: Span<UInt8>) -> SyntaxError {
-        SyntaxError(cause: Array("invalid URL escape \(GoFormat.quoted(escape.array))".utf8))
     }
 }

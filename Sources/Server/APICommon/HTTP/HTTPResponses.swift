@@ -14,11 +14,7 @@ package enum HTTPResponses {
     /// - Parameter allowed: Nil where etcd sends no `Allow` header.
     package static func methodNotAllowed(_ exchange: HTTPExchange, allowed: StaticString?, clusterID: [UInt8]? = nil) {
         exchange.respond(.methodNotAllowed, .text, body: methodBody) { fields in
-            if let allowed {
-                fields.writeStaticString("Allow: ")
-                fields.writeStaticString(allowed)
-                fields.writeStaticString("\r\n")
-            }
+            if let allowed { fields.writeString("Allow: \(allowed)\r\n") }
             if let clusterID { fields.writeBytes(clusterID) }
             addNoSniff(&fields)
         }
@@ -87,8 +83,7 @@ package enum HTTPResponses {
         _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: [UInt8], clusterID: [UInt8]? = nil
     ) {
         var body = ByteBuffer()
-        body.writeStaticString("{\"message\":")
-        body.writeJSONString(text)
+        body.writeJSONString(text, after: "{\"message\":")
         body.writeStaticString("}")
         json(exchange, status, body, clusterID: clusterID)
     }

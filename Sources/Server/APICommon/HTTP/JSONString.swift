@@ -23,5 +23,20 @@ extension ByteBuffer {
         writeInteger(quote)
     }
 
-    package mutating func writeJSONString(_ text: String) { writeJSONString(Array(text.utf8)) }
+    package mutating func writeJSONString(_ text: String, after prefix: StaticString = "") {
+        writeJSONString(Array(text.utf8), after: prefix)
+    }
+
+    /// Writes `null` for nil, as Go's encoder does.
+    package mutating func writeJSONArray<Item>(_ items: [Item]?, after prefix: StaticString, _ write: (inout Self, Item) -> Void)
+    {
+        writeStaticString(prefix)
+        writeStaticString(items == nil ? "null" : "[")
+        guard let items else { return }
+        for (position, item) in items.enumerated() {
+            if position > 0 { writeStaticString(",") }
+            write(&self, item)
+        }
+        writeStaticString("]")
+    }
 }

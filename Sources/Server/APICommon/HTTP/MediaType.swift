@@ -10,9 +10,8 @@ package enum MediaType {
     package static func isForm(_ text: Span<UInt8>) throws(FormEncoding.SyntaxError) -> Bool {
         // Almost every client sends exactly this.
         if text.equals(form) { return true }
-        var end = 0
-        while end < text.count, text[end] != UInt8(ascii: ";") { end += 1 }
-        let type = trimmed(text, 0..<end)
+        let end = text.firstIndex(UInt8(ascii: ";"), from: 0) ?? text.count
+        let type = text.trimmingBlanks(0..<end)
         try check(text.extracting(type))
         try checkParameters(text, from: end)
         return text.extracting(type).equalsIgnoringCase(form)
@@ -21,17 +20,17 @@ package enum MediaType {
     private static func check(_ type: Span<UInt8>) throws(FormEncoding.SyntaxError) {
         var index = 0
         while index < type.count, Token.contains(type[index]) { index += 1 }
-        if index == 0 { throw FormEncoding.SyntaxError(cause: Array("mime: no media type")) }
+        if index == 0 { throw FormEncoding.SyntaxError("mime: no media type") }
         if index == type.count { return }
         guard type[index] == UInt8(ascii: "/") else {
-            throw FormEncoding.SyntaxError(cause: Array("mime: expected slash after first token"))
+            throw FormEncoding.SyntaxError("mime: expected slash after first token")
         }
         let subtype = index + 1
         index = subtype
         while index < type.count, Token.contains(type[index]) { index += 1 }
-        if index == subtype { throw FormEncoding.SyntaxError(cause: Array("mime: expected token after slash")) }
+        if index == subtype { throw FormEncoding.SyntaxError("mime: expected token after slash") }
         if index < type.count {
-            throw FormEncoding.SyntaxError(cause: Array("mime: unexpected content after media subtype"))
+            throw FormEncoding.SyntaxError("mime: unexpected content after media subtype")
         }
     }
 
@@ -67,14 +66,7 @@ package enum MediaType {
         }
     }
 
-    private static let invalidParameter = FormEncoding.SyntaxError(cause: Array("mime: invalid media parameter"))
-
-    private static func trimmed(_ text: Span<UInt8>, _ range: Range<Int>) -> Range<Int> {
-        var (start, end) = (range.lowerBound, range.upperBound)
-        while start < end, Token.isBlank(text[start]) { start += 1 }
-        while end > start, Token.isBlank(text[end - 1]) { end -= 1 }
-        return start..<end
-    }
+    private static let invalidParameter = FormEncoding.SyntaxError("mime: invalid media parameter")
 
     /// Whether `/v2/members` accepts the type. As in etcd, it must be exactly `application/json`, or that in any letter case
     /// followed by a semicolon.

@@ -1,5 +1,4 @@
 import Auth
-import FoundationEssentials
 import History
 import InspectProto
 import MVCC

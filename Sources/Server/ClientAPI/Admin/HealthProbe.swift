@@ -73,8 +73,7 @@ final class HealthProbe {
             isCompleted = true
             body(problem)
         }
-        let bound = NIOLoopBound(complete, eventLoop: exchange.eventLoop)
-        let timer = exchange.eventLoop.scheduleTask(in: Self.timeout) { bound.value("context deadline exceeded") }
+        let timer = exchange.eventLoop.assumeIsolated().scheduleTask(in: Self.timeout) { complete("context deadline exceeded") }
         replica.read(Self.path, recursive: false, quorum: true) { result in
             timer.cancel()
             if case .unavailable(let reason) = result.outcome { complete(V3Error(reason).message) } else { complete(nil) }
@@ -102,10 +101,7 @@ final class HealthProbe {
         guard exchange.isOpen else { return }
         failures &+= 1
         var body = ByteBuffer(string: #"{"health":"false""#)
-        if hasReasons {
-            body.writeStaticString(#","reason":"#)
-            body.writeJSONString(reason)
-        }
+        if hasReasons { body.writeJSONString(reason, after: #","reason":"#) }
         body.writeStaticString("}\n")
         exchange.respond(.serviceUnavailable, .text, body: body, fields: HTTPResponses.addNoSniff)
     }

@@ -6,7 +6,6 @@ import MVCC
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
-import Synchronization
 import TLS
 import V2API
 import V3API
@@ -206,14 +205,13 @@ final class PrometheusHandler {
 
     private func writeDisk(into page: inout ByteBuffer) {
         let counters = replica?.counters ?? ReplicaCounters()
-        func write(_ name: String, _ histogram: DurationHistogram, help: String) { page.writeMetric(name, histogram, help: help) }
-        write(
+        page.writeMetric(
             "etcd_disk_wal_fsync_duration_seconds", counters.logCommits,
             help: "Duration of a commit of the Raft log including its fsync, in seconds.")
-        write(
+        page.writeMetric(
             "etcd_disk_backend_commit_duration_seconds", counters.stateCommits,
             help: "Duration of a commit of the state database, in seconds.")
-        write(
+        page.writeMetric(
             "etcd_disk_backend_snapshot_duration_seconds", counters.copies,
             help: "Time to copy the state database for a backup or snapshot, in seconds.")
         page.writeMetricHeader("etcd_server_apply_duration_seconds", .histogram, help: "Time to apply a log entry, in seconds.")
@@ -341,11 +339,10 @@ final class PrometheusHandler {
             help: "Size limit of the state database, set by the quota or else by the disk, in bytes.")
         if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.") }
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
-        let ranges = counters.ranges
         // Monitoring templates for etcd 3.4 still use the second name.
         for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
             page.writeMetric(
-                prefix + "range_total", .counter, ranges,
+                prefix + "range_total", .counter, counters.ranges,
                 help: "Number of v3 range operations, including those in transactions.")
             page.writeMetric(
                 prefix + "put_total", .counter, counters.puts,
@@ -401,7 +398,7 @@ final class PrometheusHandler {
 
     private func writeProcess(into page: inout ByteBuffer) {
         let process = ProcessMetrics()
-        ProcessMetricsWriter.write(process, into: &page)
+        process.write(into: &page)
         page.writeMetric(
             "os_fd_used", .gauge, process.openDescriptors, help: "Number of file descriptors that the process has open.")
         page.writeMetric(
@@ -411,10 +408,8 @@ final class PrometheusHandler {
             "process_start_time_seconds", .gauge, help: "Time at which the member started, in seconds since 1970-01-01 UTC.")
         page.writeString("process_start_time_seconds \(Double(replica.status.startTime) / 1e9)\n")
     }
-}
 
-/// The metrics of the scrub and of healing.
-extension PrometheusHandler {
+    /// The metrics of the scrub and of healing.
     private func writeIntegrity(into page: inout ByteBuffer) {
         page.writeMetric(
             "etclite_healing", .gauge, health.isHealing ? 1 : 0,
@@ -435,10 +430,8 @@ extension PrometheusHandler {
             "etclite_scrub_leftovers", .gauge, scrub.leftovers == nil ? 0 : 1,
             help: "Whether the last pass of the scrub has found pages or rows that nothing refers to (1) or not (0).")
     }
-}
 
-/// Per-peer metrics.
-extension PrometheusHandler {
+    /// Per-peer metrics.
     private func writePeers(into page: inout ByteBuffer) {
         guard let replica else { return }
         let localLabel = "Local=\"\(String(replica.status.memberID, radix: 16))\",Remote="

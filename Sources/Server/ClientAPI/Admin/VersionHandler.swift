@@ -20,12 +20,8 @@ enum VersionHandler {
     static func respond(server: String, cluster: String, storage: String? = nil, on exchange: HTTPExchange) {
         var body = ByteBuffer(string: "{\"etcdserver\":")
         body.writeJSONString(server)
-        body.writeStaticString(",\"etcdcluster\":")
-        body.writeJSONString(cluster.isEmpty ? "not_decided" : cluster)
-        if let storage {
-            body.writeStaticString(",\"storage\":")
-            body.writeJSONString(storage)
-        }
+        body.writeJSONString(cluster.isEmpty ? "not_decided" : cluster, after: ",\"etcdcluster\":")
+        if let storage { body.writeJSONString(storage, after: ",\"storage\":") }
         body.writeStaticString("}")
         exchange.respond(.ok, .json, body: body)
     }

@@ -4,7 +4,6 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 import V2API
-import V2Store
 import V3API
 
 /// The client API of one member: routes each request on the client port (2379) to the endpoint for its path.
@@ -70,13 +69,11 @@ package final class ClientRouter: HTTPResponder {
     package func startServing(_ replica: any ReplicaBackend, compacts: Bool = true) {
         attach(replica)
         (health.isReady, health.isHealing) = (true, false)
-        let store = replica as? any V3Replica
         let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost))
         let accessPolicy = configuration.accessPolicy
-        let services = store.map {
-            V3Services(ServiceContext($0, settings: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
-        }
-        if let services {
+        if let store = replica as? any V3Replica {
+            let services = V3Services(
+                ServiceContext(store, settings: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
             if let listener { services.context.budget = listener.budget }
             context = services.context
             context?.publishHasUsers()
@@ -84,8 +81,8 @@ package final class ClientRouter: HTTPResponder {
             metrics.services = services
             requests.slowRequests = (services.context.metrics.slowRequests, replica)
             if compacts { AutoCompaction(services.context, configuration.v3.compactionRetention).start() }
+            endpoints = ReplicaEndpoints(replica: replica, services: services, requests: requests)
         }
-        endpoints = services.map { ReplicaEndpoints(replica: replica, services: $0, requests: requests) }
         startupQueue.drain(to: self)
     }
 
@@ -184,14 +181,11 @@ package final class ClientRouter: HTTPResponder {
     private static func reject(_ reason: Unavailable, _ route: Route, on exchange: HTTPExchange) {
         let error = V2Error(reason)
         switch route {
-        case .keys: break
+        case .keys: exchange.respond(error.status, .json, body: error.body)
         case .v3:
             let error = V3Error(reason)
-            return exchange.respond(error.code.status, .json, body: error.body())
-        default: return HTTPResponses.message(exchange, .serviceUnavailable, error.cause)
+            exchange.respond(error.code.status, .json, body: error.body())
+        default: HTTPResponses.message(exchange, .serviceUnavailable, error.cause)
         }
-        var body = ByteBuffer()
-        error.write(into: &body)
-        exchange.respond(error.status, .json, body: body)
     }
 }

@@ -78,26 +78,17 @@ package final class PeerHandler: HTTPResponder {
 
     /// The format differs from that of the client port: a bare array, decimal IDs, and empty fields omitted.
     private func respondWithMembers(on exchange: HTTPExchange) {
-        var body = ByteBuffer(string: "[")
+        var body = ByteBuffer()
         let info = info()
-        for (position, member) in info.members.sorted(by: { $0.id < $1.id }).enumerated() {
-            if position > 0 { body.writeStaticString(",") }
-            body.writeStaticString("{\"id\":")
-            body.writeDecimal(member.id)
-            body.writeStaticString(",\"peerURLs\":")
-            body.writeStrings(member.peerURLs)
+        body.writeJSONArray(info.members.sorted { $0.id < $1.id }, after: "") { body, member in
+            body.writeString("{\"id\":\(member.id)")
+            body.writeStrings(member.peerURLs, after: ",\"peerURLs\":")
             if member.isLearner { body.writeStaticString(",\"isLearner\":true") }
-            if !member.name.isEmpty {
-                body.writeStaticString(",\"name\":")
-                body.writeJSONString(member.name)
-            }
-            if !member.clientURLs.isEmpty {
-                body.writeStaticString(",\"clientURLs\":")
-                body.writeStrings(member.clientURLs)
-            }
+            if !member.name.isEmpty { body.writeJSONString(member.name, after: ",\"name\":") }
+            if !member.clientURLs.isEmpty { body.writeStrings(member.clientURLs, after: ",\"clientURLs\":") }
             body.writeStaticString("}")
         }
-        body.writeStaticString("]\n")
+        body.writeStaticString("\n")
         HTTPResponses.json(exchange, .ok, body, clusterID: clusterID.line(info.clusterID))
     }
 }

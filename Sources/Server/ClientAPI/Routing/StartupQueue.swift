@@ -26,10 +26,7 @@ package final class StartupQueue {
     package func enqueue(_ request: HTTPRequest, on exchange: HTTPExchange, reject: @escaping (Unavailable) -> Void) {
         lastID += 1
         let id = lastID
-        let queue = NIOLoopBound(self, eventLoop: loop)
-        let timer = loop.scheduleTask(in: timeout) {
-            if let entry = queue.value.removeEntry(id) { entry.reject(.timedOut) }
-        }
+        let timer = loop.assumeIsolated().scheduleTask(in: timeout) { () -> Void in self.removeEntry(id)?.reject(.timedOut) }
         entries[id] = Entry(request: request, exchange: exchange, timer: timer, reject: reject)
         exchange.onClose { [weak self] in _ = self?.removeEntry(id) }
         // A client that has half-closed the connection may still read the response.

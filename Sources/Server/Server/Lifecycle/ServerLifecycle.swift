@@ -555,7 +555,7 @@ extension ServerLifecycle {
         try loop.submit {
             let handler = ProxyHandler(
                 forwarding, policy: policy, http: http, log: Logger(label: "proxy/httpproxy"), loop: loop,
-                writeProcessMetrics: { ProcessMetricsWriter.write(into: &$0) }, fetch: { await cluster.clientURLs() })
+                writeProcessMetrics: { ProcessMetrics().write(into: &$0) }, fetch: { await cluster.clientURLs() })
             part.value.forwarder = handler
             part.value.grpcServer?.responder = V2OnlyResponder()
             part.value.router.handOver(to: handler)
