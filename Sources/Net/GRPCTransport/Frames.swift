@@ -70,15 +70,6 @@ struct FrameHeader {
     func has(_ flag: UInt8) -> Bool { flags & flag != 0 }
 }
 
-extension ByteBuffer {
-    /// Consumes a frame and returns its payload; nil if the frame is incomplete.
-    mutating func readPayload(of header: FrameHeader) -> ByteBuffer? {
-        guard let payload = getSlice(at: readerIndex + FrameHeader.byteCount, length: header.length) else { return nil }
-        moveReaderIndex(forwardBy: FrameHeader.byteCount + header.length)
-        return payload
-    }
-}
-
 extension OutputRawSpan {
     mutating func append(bigEndian number: some FixedWidthInteger) {
         withUnsafeBytes(of: number.bigEndian) { append(copying: $0) }
@@ -92,10 +83,22 @@ extension OutputRawSpan {
 }
 
 extension ByteBuffer {
+    /// Consumes a frame and returns its payload; nil if the frame is incomplete.
+    mutating func readPayload(of header: FrameHeader) -> ByteBuffer? {
+        guard let payload = getSlice(at: readerIndex + FrameHeader.byteCount, length: header.length) else { return nil }
+        moveReaderIndex(forwardBy: FrameHeader.byteCount + header.length)
+        return payload
+    }
+
     mutating func writeFrameHeader(_ length: Int, _ type: UInt8, _ flags: UInt8 = 0, _ stream: UInt32 = 0) {
         writeWithOutputRawSpan(minimumWritableBytes: FrameHeader.byteCount) {
             $0.append(frameHeader: length, type, flags, stream)
         }
+    }
+
+    mutating func writeWindowUpdate(_ bytes: Int, stream: UInt32) {
+        writeFrameHeader(4, FrameType.windowUpdate, 0, stream)
+        writeInteger(UInt32(bytes))
     }
 
     /// Writes the prefix of a gRPC Length-Prefixed-Message: the compressed flag (always 0) and the length.

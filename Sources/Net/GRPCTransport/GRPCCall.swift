@@ -146,10 +146,8 @@ package final class GRPCCall {
     package func resumeInput() {
         inputPauses -= 1
         guard inputPauses == 0, hasUndelivered else { return }
-        let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        eventLoop.execute {
-            let call = bound.value
-            if !call.isClosed, call.hasUndelivered { call.connection.resumeInput(of: call) }
+        eventLoop.assumeIsolated().execute { [self] in
+            if !isClosed, hasUndelivered { connection.resumeInput(of: self) }
         }
     }
 

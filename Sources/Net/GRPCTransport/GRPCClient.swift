@@ -1,6 +1,5 @@
 import HTTPTransport
 import NIOCore
-import NIOPosix
 
 /// A minimal gRPC client. Consecutive calls to a server share one connection; a concurrent call opens another.
 package struct GRPCClient: Sendable {

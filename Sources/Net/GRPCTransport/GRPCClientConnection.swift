@@ -48,7 +48,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
         output.writeFrameHeader(12, FrameType.settings)
         output.writeMultipleIntegers(
             FrameSetting.enablePush, 0 as UInt32, FrameSetting.initialWindowSize, UInt32(Self.receiveWindow))
-        writeWindowUpdate(Self.receiveWindow, stream: 0)
+        output.writeWindowUpdate(Self.receiveWindow, stream: 0)
     }
 
     package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
@@ -114,10 +114,6 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
     private func writeFrame(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: ByteBuffer) {
         output.writeFrameHeader(payload.readableBytes, type, flags, stream)
         output.writeImmutableBuffer(payload)
-    }
-
-    private func writeWindowUpdate(_ bytes: Int, stream: UInt32) {
-        writeFrame(FrameType.windowUpdate, 0, stream, ByteBuffer(integer: UInt32(bytes)))
     }
 
     // MARK: Receiving
@@ -192,7 +188,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
             guard header.stream == stream, state == .inBody else { throw Failure.invalidResponse }
             unacknowledgedBytes += header.length
             if unacknowledgedBytes > Self.receiveWindow / 2 {
-                for stream in [0, stream] { writeWindowUpdate(unacknowledgedBytes, stream: stream) }
+                for stream in [0, stream] { output.writeWindowUpdate(unacknowledgedBytes, stream: stream) }
                 unacknowledgedBytes = 0
             }
             call?.receive(try Self.content(of: payload, header))

@@ -205,9 +205,9 @@ extension GRPCConnection {
 
     /// Ends a call on the transport's initiative. Unlike `finish`, it frees the unsent bytes and notifies the responder, which
     /// would otherwise keep the call's watches forever.
-    func abort(_ call: GRPCCall, _ status: Int, _ message: String) {
+    func abort(_ call: GRPCCall, _ status: Int, _ message: String, orReset error: FrameErrorCode = .internalError) {
         // Trailers cannot follow a partly sent message.
-        if call.unsentBytes > 0 { writeReset(call.id, .internalError) } else { writeStatus(of: call, status, message) }
+        if call.unsentBytes > 0 { writeReset(call.id, error) } else { writeStatus(of: call, status, message) }
         cancel(call)
     }
 
@@ -216,9 +216,7 @@ extension GRPCConnection {
         guard !call.isClosed else { return }
         let onEnd = call.onEnd
         remove(call)
-        guard let onEnd else { return }
-        let bound = NIOLoopBound(onEnd, eventLoop: server.loop)
-        server.loop.execute { bound.value() }
+        if let onEnd { server.loop.assumeIsolated().execute(onEnd) }
     }
 
     func remove(_ call: GRPCCall) {
@@ -247,13 +245,7 @@ extension GRPCConnection {
             if deadline > now {
                 next = min(next ?? deadline, deadline)
             } else {
-                // Trailers cannot follow a partly sent message.
-                if call.unsentBytes > 0 {
-                    writeReset(call.id, .cancel)
-                } else {
-                    writeStatus(of: call, 4, "context deadline exceeded")
-                }
-                cancel(call)
+                abort(call, 4, "context deadline exceeded", orReset: .cancel)
             }
         }
         return next

@@ -41,10 +41,8 @@ extension GRPCConnection {
     private func withoutPadding(_ header: FrameHeader, _ payload: ByteBuffer) -> ByteBuffer? {
         guard header.has(FrameFlag.padded) else { return payload }
         var payload = payload
-        guard let padding = payload.readInteger(as: UInt8.self),
-            let content = payload.readSlice(length: payload.readableBytes - Int(padding))
-        else { return nil }
-        return content
+        guard let padding = payload.readInteger(as: UInt8.self) else { return nil }
+        return payload.readSlice(length: payload.readableBytes - Int(padding))
     }
 
     private func handleData(_ header: FrameHeader, _ payload: ByteBuffer) {
@@ -187,10 +185,7 @@ extension GRPCConnection {
     }
 
     func writeWindowUpdate(_ stream: UInt32, _ bytes: Int) {
-        write { out in
-            out.writeFrameHeader(4, FrameType.windowUpdate, 0, stream)
-            out.writeInteger(UInt32(bytes))
-        }
+        write { $0.writeWindowUpdate(bytes, stream: stream) }
         flushSoon()
     }
 

@@ -165,12 +165,6 @@ extension GRPCConnection {
         writeHeaders(call.id, FrameFlag.endHeaders) { writer, out in writer.write(fields, into: &out) }
     }
 
-    /// Ends a plain HTTP response.
-    func writeEndOfStream(of call: GRPCCall) {
-        write { $0.writeFrameHeader(0, FrameType.data, FrameFlag.endStream, call.id) }
-        flushSoon()
-    }
-
     /// - Parameter write: Writes a header block, which must fit into one frame.
     private func writeHeaders(_ stream: UInt32, _ flags: UInt8, _ write: (inout HPACKWriter, inout ByteBuffer) -> Void) {
         self.write { out in

@@ -47,8 +47,7 @@ extension GRPCServer {
     /// The event loop polls its sockets only when no task is due. That needs a delay, and one timer for all connections: with
     /// several, one would always be due. The delay starts after the current task, which may still have a message to handle.
     func scheduleTurn() {
-        let server = NIOLoopBound(self, eventLoop: loop)
-        loop.execute { _ = server.value.loop.scheduleTask(in: .milliseconds(1)) { server.value.runTurn() } }
+        loop.assumeIsolated().execute { [self] in loop.assumeIsolated().scheduleTask(in: .milliseconds(1), runTurn) }
     }
 
     private func runTurn() {

@@ -119,9 +119,9 @@ final class GRPCConnection: ChannelDuplexHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isClosing { return }
         silentSeconds = 0
-        var buffer = unwrapInboundIn(data)
+        let buffer = unwrapInboundIn(data)
         if isSocketWritable { account.recordTransfer(buffer.readableBytes) }
-        if input.readableBytes == 0 { input = buffer } else { withInput { $0.writeBuffer(&buffer) } }
+        if input.readableBytes == 0 { input = buffer } else { withInput { $0.writeImmutableBuffer(buffer) } }
         if case let now = server.loop.now, now > settled.time + .milliseconds(100) { settled = (lastStream, now) }
         isReading = true
         readFrames()
@@ -246,8 +246,7 @@ final class GRPCConnection: ChannelDuplexHandler {
             fillOutput(until: maxBytes)
             if out.readableBytes == 0 { break }
             remainingBytes -= out.readableBytes
-            let written = out
-            out = ByteBuffer()
+            let written = exchange(&out, with: ByteBuffer())
             account.recordTransfer(written.readableBytes)
             context.writeAndFlush(wrapOutboundOut(isShort ? ByteBuffer(bytes: written.readableBytesView) : written), promise: nil)
             if !isSocketWritable, !isClosing { blockedBytes = isShort ? written.readableBytes : written.storageCapacity }
@@ -260,16 +259,10 @@ final class GRPCConnection: ChannelDuplexHandler {
         isFlushing = false
     }
 
+    /// Requests come first: a busy watch could otherwise keep its own cancellation waiting.
     private func notifyNewlyWritable() {
         guard !newlyWritable.isEmpty else { return }
-        let calls = newlyWritable
-        newlyWritable = []
-        resume(calls)
-    }
-
-    /// Requests come first: a busy watch could otherwise keep its own cancellation waiting.
-    private func resume(_ calls: [GRPCCall]) {
-        for call in calls where !call.isClosed {
+        for call in exchange(&newlyWritable, with: []) where !call.isClosed {
             if let plainRequest = call.plainRequest {
                 plainRequest.reportProgress()
                 continue
@@ -286,16 +279,13 @@ final class GRPCConnection: ChannelDuplexHandler {
         if isClosing { return }
         isClosing = true
         writeGoAway(error, text)
-        let last = out
-        out = ByteBuffer()
-        closeAfter(last)
+        closeAfter(exchange(&out, with: ByteBuffer()))
     }
 
     private func closeAfter(_ last: ByteBuffer) {
         guard let context else { return }
         let promise = context.eventLoop.makePromise(of: Void.self)
-        let connection = NIOLoopBound(self, eventLoop: context.eventLoop)
-        promise.futureResult.whenComplete { _ in connection.value.context?.close(promise: nil) }
+        promise.futureResult.assumeIsolated().whenComplete { _ in self.context?.close(promise: nil) }
         context.writeAndFlush(wrapOutboundOut(last), promise: promise)
     }
 

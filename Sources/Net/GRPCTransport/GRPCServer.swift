@@ -59,15 +59,10 @@ package final class GRPCServer {
     }
 
     func adopt(_ channel: any Channel, _ socket: AcceptedSocket) throws {
-        if timer == nil { startTimer() }
+        if timer == nil { timer = loop.repeatTask(every: .seconds(1), tick) }
         let connection = GRPCConnection(server: self, socket: socket, channel: channel)
+        try channel.pipeline.syncOperations.addHandler(connection)
         connections[ObjectIdentifier(connection)] = connection
-        do {
-            try channel.pipeline.syncOperations.addHandler(connection)
-        } catch {
-            remove(connection)
-            throw error
-        }
     }
 
     func remove(_ connection: GRPCConnection) { connections[ObjectIdentifier(connection)] = nil }
@@ -86,10 +81,8 @@ package final class GRPCServer {
     /// Closes all connections immediately.
     package func close() {
         drain()
-        timer?.cancel()
-        timer = nil
-        deadlineTimer?.task.cancel()
-        deadlineTimer = nil
+        timer.take()?.cancel()
+        deadlineTimer.take()?.task.cancel()
         for connection in Array(connections.values) { connection.socket.close() }
     }
 
@@ -99,11 +92,8 @@ package final class GRPCServer {
     func flushSoon(_ connection: GRPCConnection) {
         unflushed.append(connection)
         guard unflushed.count == 1 else { return }
-        let server = NIOLoopBound(self, eventLoop: loop)
-        loop.execute {
-            let connections = server.value.unflushed
-            server.value.unflushed = []
-            for connection in connections { connection.flush() }
+        loop.assumeIsolated().execute {
+            for connection in exchange(&self.unflushed, with: []) { connection.flush() }
         }
     }
 
@@ -120,11 +110,6 @@ package final class GRPCServer {
 
     // MARK: Timers
 
-    private func startTimer() {
-        let server = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in server.value.tick() }
-    }
-
     func tick() {
         second += 1
         for connection in Array(connections.values) { connection.tick() }
@@ -136,8 +121,7 @@ package final class GRPCServer {
             if deadlineTimer.time <= deadline { return }
             deadlineTimer.task.cancel()
         }
-        let server = NIOLoopBound(self, eventLoop: loop)
-        deadlineTimer = (deadline, loop.scheduleTask(deadline: deadline) { server.value.expireCalls() })
+        deadlineTimer = (deadline, loop.assumeIsolated().scheduleTask(deadline: deadline, expireCalls))
     }
 
     private func expireCalls() {

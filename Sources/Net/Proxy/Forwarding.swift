@@ -110,8 +110,7 @@ final class Forwarding: MemberConnection.ResponseDelegate {
 
     func requestFailed(_ reason: String, isUnsent: Bool, isMemberFault isAtFault: Bool) {
         guard !isFinished else { return }
-        let failed = connection
-        connection = nil
+        let failed = connection.take()
         guard !hasResponseStarted else {
             isFinished = true
             return exchange.abort()
@@ -120,11 +119,7 @@ final class Forwarding: MemberConnection.ResponseDelegate {
         guard isAtFault, request.verb != .other else { return giveUp(1) }
         // A pooled connection may have just been closed, which says nothing about the member's health.
         if let failed, !failed.isUsed { proxy.endpoints.demote(failed.url, because: reason) }
-        let isReadOnly =
-            switch request.verb {
-            case .get, .head, .options: true
-            case .put, .post, .delete, .other: false
-            }
+        let isReadOnly = [.get, .head, .options].contains(request.verb)
         guard isUnsent || isReadOnly else { return giveUp(1) }
         // A stale pooled connection does not count as an attempt.
         if failed?.isUsed == true { next -= 1 }
@@ -166,8 +161,7 @@ final class Forwarding: MemberConnection.ResponseDelegate {
 
     private func end(closing isClosing: Bool) {
         isFinished = true
-        guard let connection else { return }
-        self.connection = nil
+        guard let connection = connection.take() else { return }
         if isClosing { connection.close() } else { proxy.connections.release(connection) }
     }
 }

@@ -59,16 +59,15 @@ final class MemberConnection: ChannelInboundHandler {
         update = ResponseUpdate()
         context.write(wrapOutboundOut(.head(head)), promise: nil)
         if body.readableBytes > 0 { context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil) }
-        let connection = NIOLoopBound(self, eventLoop: context.eventLoop)
-        let timeout = context.eventLoop.scheduleTask(in: configuration.writeTimeout) {
+        let timeout = context.eventLoop.assumeIsolated().scheduleTask(in: configuration.writeTimeout) {
             // A member may queue large bodies, so their timeout is not counted against it.
-            connection.value.fail("write: i/o timeout", isMemberFault: body.readableBytes <= MemberConnection.maxSmallBodyBytes)
+            self.fail("write: i/o timeout", isMemberFault: body.readableBytes <= MemberConnection.maxSmallBodyBytes)
         }
         let promise = context.eventLoop.makePromise(of: Void.self)
-        promise.futureResult.whenComplete { result in
+        promise.futureResult.assumeIsolated().whenComplete { result in
             timeout.cancel()
             if case .failure(let error) = result {
-                connection.value.fail("write: \(error)", isMemberFault: !Self.isCausedByRequest(error))
+                self.fail("write: \(error)", isMemberFault: !Self.isCausedByRequest(error))
             }
         }
         context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: promise)
@@ -80,8 +79,7 @@ final class MemberConnection: ChannelInboundHandler {
         guard let context else { return }
         if isAwaitingResponse, let timeout = configuration.readTimeout {
             readTimer?.cancel()
-            let connection = NIOLoopBound(self, eventLoop: context.eventLoop)
-            readTimer = context.eventLoop.scheduleTask(in: timeout) { connection.value.fail("read: i/o timeout") }
+            readTimer = context.eventLoop.assumeIsolated().scheduleTask(in: timeout) { self.fail("read: i/o timeout") }
         }
         context.read()
     }

@@ -1,7 +1,6 @@
 import Glibc
 import HTTPTransport
 import NIOCore
-import NIOHTTP1
 import NIOPosix
 
 /// A bounded pool of connections to the members. Confined to the proxy's event loop.
@@ -29,14 +28,11 @@ final class MemberConnectionPool {
 
     /// - Parameter completion: Called asynchronously on the event loop.
     func connect(to url: HTTPURL, completion: @escaping (Result<MemberConnection, PoolError>) -> Void) {
-        let bound = NIOLoopBound(completion, eventLoop: loop)
-        if let pooled = idle[url.text]?.popLast() {
-            let boundConnection = NIOLoopBound(pooled, eventLoop: loop)
-            return loop.execute { bound.value(.success(boundConnection.value)) }
-        }
+        let loop = loop.assumeIsolated()
+        if let pooled = idle[url.text]?.popLast() { return loop.execute { completion(.success(pooled)) } }
         if all.count >= configuration.maxConnections { closeOldestIdle() }
-        guard all.count < configuration.maxConnections else { return loop.execute { bound.value(.failure(.tooMany)) } }
-        dial(url, completion: bound)
+        guard all.count < configuration.maxConnections else { return loop.execute { completion(.failure(.tooMany)) } }
+        dial(url, completion: completion)
     }
 
     /// Returns a connection to the pool after a complete response.
@@ -46,7 +42,7 @@ final class MemberConnectionPool {
         connection.idleSince = .now()
         idle[connection.url.text, default: []].append(connection)
         connection.becomeIdle()
-        startTimer()
+        if timer == nil { timer = loop.repeatTask(every: .seconds(30), closeExpired) }
     }
 
     /// Closes the idle connections to all other URLs.
@@ -58,14 +54,12 @@ final class MemberConnectionPool {
     }
 
     func close() {
-        timer?.cancel()
-        timer = nil
+        timer.take()?.cancel()
         for connection in all.values { connection.close() }
     }
 
-    private func dial(_ url: HTTPURL, completion: NIOLoopBound<(Result<MemberConnection, PoolError>) -> Void>) {
-        let connections = NIOLoopBound(self, eventLoop: loop)
-        let connection = MemberConnection(url, configuration) { connections.value.remove($0) }
+    private func dial(_ url: HTTPURL, completion: @escaping (Result<MemberConnection, PoolError>) -> Void) {
+        let connection = MemberConnection(url, configuration, onClose: remove)
         all[ObjectIdentifier(connection)] = connection
         let boundConnection = NIOLoopBound(connection, eventLoop: loop)
         http.dial(url, timeout: configuration.dialTimeout) { bootstrap in
@@ -74,16 +68,15 @@ final class MemberConnectionPool {
                 .channelOption(.socketOption(.so_keepalive), value: 1)
         } initialize: { channel in
             try channel.pipeline.syncOperations.addHandler(boundConnection.value)
-        }.whenComplete { result in
+        }.assumeIsolated().whenComplete { [self] result in
             switch result {
             case .success(let channel):
-                connections.value.prepare(channel, to: url)
-                completion.value(.success(boundConnection.value))
+                prepare(channel, to: url)
+                completion(.success(connection))
             case .failure(let error):
-                connections.value.remove(boundConnection.value)
+                remove(connection)
                 let isLocalLimit = [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains((error as? IOError)?.errnoCode)
-                completion.value(
-                    .failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
+                completion(.failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
             }
         }
     }
@@ -96,24 +89,16 @@ final class MemberConnectionPool {
 
     private func remove(_ connection: MemberConnection) {
         all[ObjectIdentifier(connection)] = nil
-        guard let index = idle[connection.url.text]?.firstIndex(where: { $0 === connection }) else { return }
-        idle[connection.url.text]?.remove(at: index)
+        idle[connection.url.text]?.removeAll { $0 === connection }
     }
 
     private func closeOldestIdle() {
         idle.values.compactMap(\.first).min { $0.idleSince < $1.idleSince }?.close()
     }
 
-    private func startTimer() {
-        guard timer == nil else { return }
-        let connections = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleRepeatedTask(initialDelay: .seconds(30), delay: .seconds(30)) { task in
-            let connections = connections.value
-            let limit = NIODeadline.now() - .seconds(ProxyConfiguration.maxIdleSeconds)
-            for connection in connections.idle.values.joined() where connection.idleSince < limit { connection.close() }
-            guard connections.idle.values.allSatisfy(\.isEmpty) else { return }
-            connections.timer = nil
-            task.cancel()
-        }
+    private func closeExpired() {
+        let limit = NIODeadline.now() - .seconds(ProxyConfiguration.maxIdleSeconds)
+        for connection in idle.values.joined() where connection.idleSince < limit { connection.close() }
+        if idle.values.allSatisfy(\.isEmpty) { timer.take()?.cancel() }
     }
 }

@@ -40,13 +40,7 @@ package final class ProxyHandler: HTTPResponder {
     /// Refreshes the member list now and then periodically.
     package func start() {
         guard !isClosed else { return }
-        let handler = NIOLoopBound(self, eventLoop: loop)
-        let fetch = fetch
-        loop.makeFutureWithTask { await fetch() }.whenComplete { result in
-            // The task does not fail.
-            let urls = (try? result.get()) ?? nil
-            handler.value.updateEndpoints(urls)
-        }
+        loop.makeFutureWithTask(fetch).assumeIsolated().whenSuccess(updateEndpoints)
     }
 
     package func close() {
@@ -62,8 +56,7 @@ package final class ProxyHandler: HTTPResponder {
             connections.retainIdle(only: urls)
         }
         let needsFastRetry = endpoints.all.isEmpty && configuration.refreshInterval >= Self.defaultRefreshInterval
-        let handler = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: needsFastRetry ? .seconds(1) : configuration.refreshInterval) { handler.value.start() }
+        loop.assumeIsolated().scheduleTask(in: needsFastRetry ? .seconds(1) : configuration.refreshInterval, start)
     }
 
     package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {

@@ -31,7 +31,6 @@ struct HeaderField {
 
     enum Value {
         case none
-        case text(String)
         /// Whether `:method`, `content-type` or `te` has the value that gRPC requires.
         case isExpected(Bool)
         /// Nanoseconds; negative if malformed.
@@ -52,13 +51,11 @@ struct HeaderField {
         size = nameBytes + text.count + 32
         value =
             switch name {
-            case .path, .encoding, .token, .hasLeader, .authorization, .clientAPIVersion:
-                .text(String(decoding: text, as: UTF8.self))
             case .method: .isExpected(text.elementsEqual("POST".utf8))
             case .te: .isExpected(text.elementsEqual("trailers".utf8))
             case .contentType: .isExpected(Self.isGRPC(text))
             case .timeout: .time(Self.nanoseconds(text))
-            case .scheme, .authority, .origin, .forbidden, .malformed, .other: .none
+            default: .none
             }
     }
 

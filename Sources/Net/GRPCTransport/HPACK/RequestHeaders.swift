@@ -28,19 +28,20 @@ struct RequestHeaders {
 
     mutating func add(_ field: HeaderField) {
         bytes += field.size
+        let text = field.plain.value
         // Invalid UTF-8 grows when it is decoded.
-        if field.name != .other { keptBytes += max(field.size, field.plain.value.utf8.count) }
+        if field.name != .other { keptBytes += max(field.size, text.utf8.count) }
         switch (field.name, field.value) {
         case (.other, _): break
         case (.method, .isExpected(let isExpected)): isPost = isExpected
-        case (.path, .text(let text)): path = text
+        case (.path, _): path = text
         case (.contentType, .isExpected(let isExpected)): isGRPC = isExpected
-        case (.encoding, .text(let text)): encoding = text
+        case (.encoding, _): encoding = text
         case (.timeout, .time(let time)): timeout = time
-        case (.token, .text(let text)): token = token ?? text
-        case (.hasLeader, .text(let text)): hasLeader = text
-        case (.authorization, .text(let text)): authorization = authorization ?? text
-        case (.clientAPIVersion, .text(let text)): clientAPIVersion = clientAPIVersion ?? text
+        case (.token, _): token = token ?? text
+        case (.hasLeader, _): hasLeader = text
+        case (.authorization, _): authorization = authorization ?? text
+        case (.clientAPIVersion, _): clientAPIVersion = clientAPIVersion ?? text
         case (.origin, _): hasOrigin = true
         case (.te, .isExpected(true)), (.scheme, _), (.authority, _): break
         default: hasInvalidField = true

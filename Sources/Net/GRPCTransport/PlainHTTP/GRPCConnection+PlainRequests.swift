@@ -28,7 +28,8 @@ extension GRPCConnection {
 
     /// Ends a response whose body is sent.
     func finishPlainResponse(of call: GRPCCall) {
-        writeEndOfStream(of: call)
+        write { $0.writeFrameHeader(0, FrameType.data, FrameFlag.endStream, call.id) }
+        flushSoon()
         // Tell the client to stop sending the rest of its request (RFC 9113 §8.1).
         if call.input == .open { writeReset(call.id, .none) }
         remove(call)

@@ -55,10 +55,7 @@ struct PlainRequest {
 
     private static func isToken(_ text: String) -> Bool { !text.isEmpty && text.utf8.allSatisfy(Token.contains) }
 
-    mutating func takeHead() -> ByteBuffer {
-        defer { head = ByteBuffer() }
-        return head
-    }
+    mutating func takeHead() -> ByteBuffer { exchange(&head, with: ByteBuffer()) }
 
     /// Translates a non-empty part of the body; nil if the body is longer than announced. The result is a copy, because a slice
     /// would keep the socket's read buffer allocated.

@@ -76,8 +76,7 @@ final class PlainRequestChannel: Channel, ChannelCore, @unchecked Sendable {
 
     /// Closes the channel, and resets the stream unless it has ended.
     private func abort(_ error: FrameErrorCode) {
-        guard let call else { return }
-        self.call = nil
+        guard let call = call.take() else { return }
         if !call.isClosed {
             call.onEnd = nil
             call.connection.reset(call, error)

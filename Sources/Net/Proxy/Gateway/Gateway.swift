@@ -60,9 +60,9 @@ package final class Gateway {
         }
         let bound =
             host.isEmpty ? ServerBootstrap.bindDualStack(port: port, on: loop, make) : make().bind(toHost: host, port: port)
-        return bound.map { channel in
+        return bound.map { [retryDelay = configuration.retryDelay] channel in
             gateway.value.listener = channel
-            gateway.value.startTimer()
+            gateway.value.timer = channel.eventLoop.repeatTask(every: retryDelay, gateway.value.probeInactiveRemotes)
             return channel.localAddress?.port ?? 0
         }
     }
@@ -82,20 +82,17 @@ package final class Gateway {
             throw ChannelError.operationUnsupported
         }
         hasLoggedLimit = false
-        let gateway = NIOLoopBound(self, eventLoop: loop)
-        let side = GatewaySide { gateway.value.connect($0, $1) }
+        let side = GatewaySide(onActive: connect)
         try client.pipeline.syncOperations.addHandler(side)
         clients[ObjectIdentifier(client)] = client
-        client.closeFuture.whenComplete { _ in gateway.value.clients[ObjectIdentifier(client)] = nil }
+        client.closeFuture.assumeIsolated().whenComplete { _ in self.clients[ObjectIdentifier(client)] = nil }
     }
 
     private func connect(_ client: any Channel, _ side: GatewaySide) {
         guard client.isActive else { return }
         guard let remote = remotes.pick() else { return client.close(promise: nil) }
         let other = GatewaySide()
-        let bound = NIOLoopBound((self, side, other), eventLoop: loop)
-        dial(remote, other).whenComplete { result in
-            let (gateway, side, other) = bound.value
+        dial(remote, other).assumeIsolated().whenComplete { [self] result in
             switch result {
             case .success(let channel):
                 guard client.isActive else { return channel.close(promise: nil) }
@@ -104,8 +101,8 @@ package final class Gateway {
                 channel.limitPeerUnresponsiveness(to: 120)
                 side.join(other)
             case .failure(let error):
-                gateway.remotes.deactivate(remote, because: "\(Self.text(error, remote))")
-                gateway.connect(client, side)
+                remotes.deactivate(remote, because: Self.text(error, remote))
+                connect(client, side)
             }
         }
     }
@@ -132,22 +129,16 @@ package final class Gateway {
         HTTPClientError(dialling: error, host: remote.host, port: remote.port).description
     }
 
-    /// Periodically probes inactive endpoints and reactivates those that respond.
-    private func startTimer() {
-        let gateway = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleRepeatedTask(initialDelay: configuration.retryDelay, delay: configuration.retryDelay) { _ in
-            let gateway = gateway.value
-            for remote in gateway.remotes.inactive {
-                let bound = NIOLoopBound(gateway, eventLoop: gateway.loop)
-                gateway.dial(remote, nil).whenComplete { result in
-                    switch result {
-                    case .success(let channel):
-                        channel.close(promise: nil)
-                        bound.value.remotes.activate(remote)
-                    case .failure(let error):
-                        bound.value.log.warning(
-                            "failed to activate endpoint [\(remote.text)] due to \(Self.text(error, remote)) (stay inactive)")
-                    }
+    /// Reactivates the endpoints that respond.
+    private func probeInactiveRemotes() {
+        for remote in remotes.inactive {
+            dial(remote, nil).assumeIsolated().whenComplete { [self] result in
+                switch result {
+                case .success(let channel):
+                    channel.close(promise: nil)
+                    remotes.activate(remote)
+                case .failure(let error):
+                    log.warning("failed to activate endpoint [\(remote.text)] due to \(Self.text(error, remote)) (stay inactive)")
                 }
             }
         }
@@ -214,8 +205,7 @@ final class GatewaySide: ChannelInboundHandler {
     private func forward(_ bytes: ByteBuffer, from side: GatewaySide) {
         guard let context else { return }
         let promise = context.eventLoop.makePromise(of: Void.self)
-        let bound = NIOLoopBound(side, eventLoop: context.eventLoop)
-        promise.futureResult.whenSuccess { bound.value.read() }
+        promise.futureResult.assumeIsolated().whenSuccess { side.read() }
         context.writeAndFlush(wrapOutboundOut(bytes), promise: promise)
     }
 
@@ -223,9 +213,8 @@ final class GatewaySide: ChannelInboundHandler {
     private func closeOutput() {
         guard let context else { return }
         let channel = context.channel
-        let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in
-            channel.close(mode: bound.value.isInputClosed ? .all : .output, promise: nil)
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in
+            channel.close(mode: self.isInputClosed ? .all : .output, promise: nil)
         }
     }
 

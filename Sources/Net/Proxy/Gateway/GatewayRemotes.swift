@@ -7,7 +7,7 @@ final class GatewayRemotes {
     struct Remote: Equatable, Sendable {
         let host: String
         let port: Int
-        var text: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+        var text: String { HTTPURL.Address.host(host, port: port).description }
     }
 
     private var all: [(remote: Remote, isActive: Bool)]
