@@ -1,4 +1,5 @@
 import Codec
+import Glibc
 import NIOCore
 import Raft
 import TestSupport
@@ -21,18 +22,16 @@ struct SnapshotTests {
         return (one, two)
     }
 
-    private func send(_ path: String, from one: TestMember, to member: MemberID, rate: Int? = nil) throws {
+    private func send(_ path: String, from one: TestMember, to member: MemberID) throws {
         let (header, bytes) = (header, TransferDirectory.read(path))
         let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
-        try send(source, header, from: one, to: member, rate: rate)
+        try send(source, header, from: one, to: member)
     }
 
-    private func send(_ source: CopySource, _ header: SnapshotHeader, from one: TestMember, to member: MemberID, rate: Int? = nil)
-        throws
-    {
+    private func send(_ source: CopySource, _ header: SnapshotHeader, from one: TestMember, to member: MemberID) throws {
         try one.onLoop { state in
             let record = state.record
-            state.links.sendSnapshot(to: member, header, source: source, bytesPerSecond: rate) { record.outcomes.append($0) }
+            state.links.sendSnapshot(to: member, header, source: source) { record.outcomes.append($0) }
         }
     }
 
@@ -59,7 +58,7 @@ struct SnapshotTests {
         #expect(TransferDirectory.read(snapshot.path) == bytes)
         #expect(destination.names == ["mine", "snapshot-2-300-1.complete"])
 
-        try send(path, from: one, to: two.id, rate: 20 << 20)
+        try send(path, from: one, to: two.id)
         #expect(try outcome(one, 2) == .delivered)
         #expect(destination.names == ["mine", "snapshot-2-300-1.complete", "snapshot-2-300-2.complete"])
         let texts = try one.onLoop { $0.record.texts }
@@ -325,7 +324,11 @@ struct SnapshotTests {
         let (one, two) = try pair(limits)
         try two.setPeers(one)
         #expect(try one.isConnected(two))
-        try send(source.write("tree", [UInt8](repeating: 1, count: 8 << 20)), from: one, to: two.id, rate: 1 << 20)
+        let readSlowly: CopySource.Read = { _, count in
+            usleep(50_000)
+            return [UInt8](repeating: 1, count: count)
+        }
+        try send(CopySource(size: 1 << 30, read: readSlowly, close: {}), header, from: one, to: two.id)
         #expect(try two.eventually { $0.links.receiver != nil })
         let message = heartbeat(1, from: one, to: two)
         try one.send(message)

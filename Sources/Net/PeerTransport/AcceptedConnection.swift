@@ -58,7 +58,7 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
         case .messages, .snapshot: silentSeconds = 0
         }
         let buffer = unwrapInboundIn(data)
-        if case .messages = phase { links.recordBytesReceived(buffer.readableBytes, from: member) }
+        if case .messages = phase { links.peers[member]?.statistics.bytesReceived += UInt64(buffer.readableBytes) }
         input.append(buffer)
         while true {
             let maxBytes: Int
@@ -70,11 +70,11 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
             }
             switch input.next(maxBytes: maxBytes) {
             case .incomplete: return
-            case .invalid(let error): return failConnection(error.text)
+            case .invalid(let reason): return failConnection(reason)
             case .unknown(let kind):
                 // A newer version may send frame kinds that this one does not know. Both run together during a rolling upgrade,
                 // so such a frame must not close a message stream.
-                guard isForMessages else { return failConnection(PeerFrameError.unknownKindMessage(kind)) }
+                guard isForMessages else { return failConnection("frame of unknown kind \(kind)") }
             case .frame(let kind, let body): handleFrame(kind, body)
             }
         }
@@ -119,15 +119,14 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
         let rejection = links.rejection(of: handshake, expected: expected ?? handshake.from)
         if let rejection { links.logEvent(.rejected(handshake, rejection, local: links.identity)) }
         if handshake.purpose.isReverse { return rejection == nil ? handOver(handshake) : close() }
-        var reply = Handshake(handshake.purpose, from: links.identity, to: handshake.from)
-        reply.protocolVersion = Handshake.protocolVersion
+        let reply = Handshake(handshake.purpose, from: links.identity, to: handshake.from)
         send(Frame.wrap(HandshakeReply(handshake: reply, rejection: rejection).frame))
         if rejection != nil { return closeAfterSending() }
         member = handshake.from
         silentSeconds = 0
         if handshake.purpose == .messages {
             phase = .messages
-            links.inboundStreamOpened(self)
+            links.peers[member]?.incomingBegan(self)
         } else {
             phase = .snapshot(SnapshotReceiver(links: links, connection: self, from: handshake.from))
         }
@@ -196,15 +195,14 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
         phase = .closing
         silentSeconds = 0
         resumeReading()
-        let connection = NIOLoopBound(self, eventLoop: links.loop)
         let promise = context.eventLoop.makePromise(of: Void.self)
-        promise.futureResult.whenComplete { _ in connection.value.context?.close(mode: .output, promise: nil) }
+        promise.futureResult.assumeIsolated().whenComplete { _ in self.context?.close(mode: .output, promise: nil) }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer()), promise: promise)
     }
 
     /// Closes the connection after a protocol violation, since later bytes cannot be interpreted.
     func failConnection(_ reason: String) {
-        links.recordProtocolViolation(by: member)
+        links.peers[member]?.statistics.protocolViolations += 1
         links.logEvent(.protocolViolation(member, reason: reason))
         handleEnd(.broken(reason))
         context?.close(promise: nil)
@@ -215,10 +213,7 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
         context.fireChannelInactive()
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        handleEnd(.closed)
-        context.close(promise: nil)
-    }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { close() }
 
     private func handleEnd(_ end: ConnectionEnd) {
         let previous = phase
@@ -230,7 +225,7 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
         case .snapshot(let receiver): receiver.connectionEnded(self, end.text)
         case .handshaking, .messages, .closing: break
         }
-        links.inboundConnectionEnded(self, end)
+        links.inboundConnectionEnded(self)
     }
 
     func close() {

@@ -81,12 +81,10 @@ final class DialedConnection: ChannelInboundHandler {
     /// Dials the URL or, without one, waits for `adopt`.
     func start() {
         guard let url else { return setDeadline("the peer did not open a reverse connection") }
-        let connection = NIOLoopBound(self, eventLoop: links.loop)
-        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).whenComplete { result in
-            let connection = connection.value
+        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).assumeIsolated().whenComplete { result in
             switch result {
-            case .failure(let error): connection.end(.notConnected(DialError(error)))
-            case .success(let channel): connection.adopt(channel)
+            case .failure(let error): self.end(.notConnected(DialError(error)))
+            case .success(let channel): self.adopt(channel)
             }
         }
     }
@@ -135,9 +133,8 @@ final class DialedConnection: ChannelInboundHandler {
 
     private func setDeadline(_ reason: String) {
         deadline?.cancel()
-        let connection = NIOLoopBound(self, eventLoop: links.loop)
-        deadline = links.loop.scheduleTask(in: .seconds(Int64(links.limits.handshakeTimeoutSeconds))) {
-            connection.value.end(.broken(reason))
+        deadline = links.loop.assumeIsolated().scheduleTask(in: .seconds(Int64(links.limits.handshakeTimeoutSeconds))) {
+            self.end(.broken(reason))
         }
     }
 
@@ -147,17 +144,12 @@ final class DialedConnection: ChannelInboundHandler {
         if phase == .handshaking, input.starts(with: "HTTP") {
             return end(.http(mayBeEtcd: input.starts(with: Self.etcdResponse)))
         }
-        while true {
-            let maxBytes: Int
-            switch phase {
-            case .connecting, .handshaking: maxBytes = PeerLimits.maxHandshakeBytes
-            case .open: maxBytes = PeerLimits.maxSnapshotHeaderBytes
-            case .ended: return
-            }
+        while phase != .ended {
+            let maxBytes = phase == .open ? PeerLimits.maxSnapshotHeaderBytes : PeerLimits.maxHandshakeBytes
             switch input.next(maxBytes: maxBytes) {
             case .incomplete: return
-            case .invalid(let error): return end(.broken(error.text))
-            case .unknown(let kind): return end(.broken(PeerFrameError.unknownKindMessage(kind)))
+            case .invalid(let reason): return end(.broken(reason))
+            case .unknown(let kind): return end(.broken("frame of unknown kind \(kind)"))
             case .frame(let kind, let body): handleFrame(kind, body)
             }
         }
@@ -190,11 +182,7 @@ final class DialedConnection: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if let error = error as? IOError {
-            end(.broken(DialError(error).text))
-        } else {
-            end(.closed)
-        }
+        end(error is IOError ? .broken(DialError(error).text) : .closed)
     }
 
     func end(_ reason: ConnectionEnd) {
@@ -224,14 +212,11 @@ final class DialedConnection: ChannelInboundHandler {
 
     func flush() { context?.flush() }
 
-    /// Calls `sent` with true once the kernel has accepted the bytes, or with false if it never will.
-    func send(_ frame: ByteBuffer, sent: @escaping (Bool) -> Void) {
-        guard case .open = phase, let context else { return sent(false) }
-        let sent = NIOLoopBound(sent, eventLoop: links.loop)
+    /// Calls `done` once the kernel has accepted the bytes, or never will.
+    func send(_ frame: ByteBuffer, done: @escaping () -> Void) {
+        guard case .open = phase, let context else { return done() }
         let promise = context.eventLoop.makePromise(of: Void.self)
-        promise.futureResult.whenComplete { result in
-            if case .success = result { sent.value(true) } else { sent.value(false) }
-        }
+        promise.futureResult.assumeIsolated().whenComplete { _ in done() }
         context.writeAndFlush(wrapOutboundOut(frame), promise: promise)
     }
 

@@ -37,8 +37,7 @@ enum Frame {
     static func wrap(_ body: [UInt8]) -> ByteBuffer {
         var checksum = CRC32C()
         checksum.update(body)
-        var frame = ByteBuffer()
-        frame.reserveCapacity(headerBytes + body.count)
+        var frame = ByteBufferAllocator().buffer(capacity: headerBytes + body.count)
         frame.writeInteger(UInt32(clamping: body.count), endianness: .little)
         frame.writeInteger(checksum.value, endianness: .little)
         frame.writeBytes(body)
@@ -53,23 +52,6 @@ enum Frame {
     }
 }
 
-/// The reason a frame is invalid.
-enum PeerFrameError: Equatable, Sendable {
-    case tooLong(UInt32)
-    case checksum
-    case empty
-
-    var text: String {
-        switch self {
-        case .tooLong(let count): "frame of \(count) bytes is too long"
-        case .checksum: "frame checksum mismatch"
-        case .empty: "empty frame"
-        }
-    }
-
-    static func unknownKindMessage(_ kind: UInt8) -> String { "frame of unknown kind \(kind)" }
-}
-
 /// Buffers socket input and extracts frames. Memory grows with the bytes received, not with the announced length.
 struct PeerFrameDecoder {
     enum Next {
@@ -78,7 +60,7 @@ struct PeerFrameDecoder {
         case frame(FrameKind, [UInt8])
         /// A complete frame with a valid checksum, of a kind that this version does not know.
         case unknown(UInt8)
-        case invalid(PeerFrameError)
+        case invalid(String)
     }
 
     private var input = ByteBuffer()
@@ -88,12 +70,11 @@ struct PeerFrameDecoder {
     func starts(with text: String) -> Bool { input.readableBytesView.starts(with: text.utf8) }
 
     mutating func append(_ buffer: ByteBuffer) {
-        var buffer = buffer
         if input.readableBytes == 0 {
             input = buffer
         } else {
             if input.readerIndex > 64 << 10 { input.discardReadBytes() }
-            input.writeBuffer(&buffer)
+            input.writeImmutableBuffer(buffer)
         }
     }
 
@@ -102,16 +83,16 @@ struct PeerFrameDecoder {
             if input.readableBytes == 0 { input = ByteBuffer() }
             return .incomplete
         }
-        guard length > 0 else { return .invalid(.empty) }
-        guard Int(length) <= maxBytes else { return .invalid(.tooLong(length)) }
+        guard length > 0 else { return .invalid("empty frame") }
+        guard Int(length) <= maxBytes else { return .invalid("frame of \(length) bytes is too long") }
         guard input.readableBytes >= Frame.headerBytes + Int(length),
             let checksum = input.getInteger(at: input.readerIndex + 4, endianness: .little, as: UInt32.self)
         else { return .incomplete }
         input.moveReaderIndex(forwardBy: Frame.headerBytes)
-        guard let body = input.readBytes(length: Int(length)), let first = body.first else { return .invalid(.empty) }
+        guard let body = input.readBytes(length: Int(length)), let first = body.first else { return .invalid("empty frame") }
         var actual = CRC32C()
         actual.update(body)
-        guard actual.value == checksum else { return .invalid(.checksum) }
+        guard actual.value == checksum else { return .invalid("frame checksum mismatch") }
         guard let kind = FrameKind(rawValue: first) else { return .unknown(first) }
         return .frame(kind, body)
     }

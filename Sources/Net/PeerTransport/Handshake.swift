@@ -1,5 +1,4 @@
 import Codec
-import HTTPTransport
 import Members
 import Raft
 
@@ -94,12 +93,9 @@ struct HandshakeReply: Equatable, Sendable {
         handshake.encode(into: &writer)
         return writer.bytes
     }
+}
 
-    init(handshake: Handshake, rejection: HandshakeRejection?) {
-        self.handshake = handshake
-        self.rejection = rejection
-    }
-
+extension HandshakeReply {
     /// - Parameter bytes: The frame body, including the kind.
     init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes, from: 1)

@@ -10,7 +10,7 @@ import TLS
 struct DialError: Equatable, Sendable {
     var text: String
     /// Whether the peer's host is reachable but no process listens at the address.
-    var isRefused: Bool
+    var isRefused = false
 
     init(_ error: any Error) {
         switch error {
@@ -24,10 +24,8 @@ struct DialError: Equatable, Sendable {
             isRefused = !failures.isEmpty && failures.allSatisfy(\.isRefused)
         case ChannelError.connectTimeout:
             text = "connection timed out"
-            isRefused = false
         default:
             text = "\(error)"
-            isRefused = false
         }
     }
 }
@@ -105,10 +103,8 @@ private final class TLSHandshakeGate: ChannelInboundHandler, RemovableChannelHan
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
-        let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-        deadline = context.eventLoop.scheduleTask(in: .seconds(timeoutSeconds)) {
-            let (gate, context) = bound.value
-            gate.fail(TLSError("TLS handshake timed out"), context)
+        deadline = context.eventLoop.assumeIsolated().scheduleTask(in: .seconds(timeoutSeconds)) {
+            self.fail(TLSError("TLS handshake timed out"), context)
         }
     }
 

@@ -83,8 +83,9 @@ extension PeerLink {
         open.flush()
     }
 
-    func sendDiskSpaceAvailable() {
-        open?.write(Frame.wrap(.diskSpaceAvailable) { _ in })
+    /// Sends a frame without a payload.
+    func signal(_ kind: FrameKind) {
+        open?.write(Frame.wrap(kind) { _ in })
         links.needsFlush(self)
     }
 

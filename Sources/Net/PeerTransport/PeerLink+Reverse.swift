@@ -16,10 +16,9 @@ extension PeerLink {
     /// Gives the peer time to dial, and then offers it a connection.
     func scheduleOffer() {
         offerDelay?.cancel()
-        let link = NIOLoopBound(self, eventLoop: links.loop)
-        offerDelay = links.loop.scheduleTask(in: .milliseconds(Int64(links.limits.reverseDelayMilliseconds))) {
-            link.value.offerDelay = nil
-            link.value.offerIfUnheard()
+        offerDelay = links.loop.assumeIsolated().scheduleTask(in: .milliseconds(Int64(links.limits.reverseDelayMilliseconds))) {
+            self.offerDelay = nil
+            self.offerIfUnheard()
         }
     }
 
@@ -40,9 +39,7 @@ extension PeerLink {
         let connection = AcceptedConnection(links: links, expecting: member)
         offers[purpose] = connection
         let handshake = Handshake(purpose, from: links.identity, to: member)
-        let bound = NIOLoopBound((links, connection), eventLoop: links.loop)
-        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).whenComplete { result in
-            let (links, connection) = bound.value
+        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).assumeIsolated().whenComplete { [links] result in
             guard case .success(let channel) = result else { return connection.close() }
             do {
                 try links.add(connection, to: channel)
@@ -62,10 +59,5 @@ extension PeerLink {
         var routes: [HTTPURL?] = urls
         if let open, incoming != nil { routes.insert(nil, at: open.isReverse ? 0 : routes.count) }
         return routes
-    }
-
-    func sendSnapshotWaiting() {
-        open?.write(Frame.wrap(.snapshotWaiting) { _ in })
-        links.needsFlush(self)
     }
 }

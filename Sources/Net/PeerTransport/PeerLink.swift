@@ -22,8 +22,11 @@ final class PeerLink: DialedConnectionOwner {
     var statistics: PeerStatistics
     /// The URLs to dial: those from the membership, then those that the peer has announced.
     private(set) var urls: [HTTPURL] = []
-    private var memberURLs: [HTTPURL] = []
-    private var announcedURLs: [HTTPURL] = []
+    /// The URLs from the cluster membership.
+    var memberURLs: [HTTPURL] = [] { didSet { updateURLs() } }
+    /// The URLs that the peer has announced. They may be newer than the local membership, and if the peer is the leader, it
+    /// cannot replicate its move to this member unless this member can respond.
+    var announcedURLs: [HTTPURL] = [] { didSet { updateURLs() } }
     let links: PeerLinks
     private var phase = Phase.idle
     /// Set when the peer has been removed or the transport has closed.
@@ -65,32 +68,15 @@ final class PeerLink: DialedConnectionOwner {
         if case .open(let connection, _) = phase { connection } else { nil }
     }
 
-    var openSince: NIODeadline? {
-        if case .open(_, let since) = phase { since } else { nil }
-    }
-
     var currentStatistics: PeerStatistics {
         var current = statistics
-        current.connectedFor = openSince.map { NIODeadline.now() - $0 }
+        if case .open(_, let since) = phase { current.connectedFor = .now() - since }
         current.hasIncoming = incoming != nil
         if let open { current.bytesUnsent = open.unsentBytes + sendQueue.bytes }
         return current
     }
 
     // MARK: Connecting
-
-    /// Sets the URLs from the cluster membership.
-    func setMemberURLs(_ urls: [HTTPURL]) {
-        memberURLs = urls
-        updateURLs()
-    }
-
-    /// Sets the URLs that the peer has announced. They may be newer than the local membership, and if the peer is the leader, it
-    /// cannot replicate its move to this member unless this member can respond.
-    func setAnnouncedURLs(_ urls: [HTTPURL]) {
-        announcedURLs = urls
-        updateURLs()
-    }
 
     private func updateURLs() {
         let urls = memberURLs + announcedURLs.filter { !memberURLs.contains($0) }
@@ -149,9 +135,7 @@ final class PeerLink: DialedConnectionOwner {
 
     /// Schedules a new pass over the URLs, or the next URL of this pass.
     private func dial(in wait: TimeAmount, newRound: Bool) {
-        let link = NIOLoopBound(self, eventLoop: links.loop)
-        phase = .waiting(
-            links.loop.scheduleTask(in: wait) { if newRound { link.value.dialFirst() } else { link.value.dial() } })
+        phase = .waiting(links.loop.assumeIsolated().scheduleTask(in: wait) { newRound ? self.dialFirst() : self.dial() })
     }
 
     func connectionOpened(_ connection: DialedConnection) {
@@ -246,8 +230,6 @@ final class PeerLink: DialedConnectionOwner {
         offerDelay?.cancel()
         (offerDelay, offers) = (nil, [:])
         dropQueuedMessages()
-        let incoming = incoming
-        self.incoming = nil
-        incoming?.close()
+        incoming.take()?.close()
     }
 }

@@ -1,8 +1,6 @@
-import Background
 import Codec
 import HTTPTransport
 import NIOCore
-import NIOPosix
 import Raft
 import TLS
 
@@ -51,8 +49,7 @@ package final class PeerLinks {
         self.limits = limits
         self.tls = tls
         self.handlers = handlers
-        let links = NIOLoopBound(self, eventLoop: loop)
-        timer = loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in links.value.tick() }
+        timer = loop.repeatTask(every: .seconds(1), tick)
     }
 
     /// The value for `Listener.secondaryProtocol` on the peer port.
@@ -121,7 +118,7 @@ package final class PeerLinks {
                     link.incomingBegan(connection)
                 }
             }
-            link.setMemberURLs(urls.compactMap { parseURL($0, of: member) })
+            link.memberURLs = urls.compactMap { parseURL($0, of: member) }
         }
     }
 
@@ -154,8 +151,7 @@ package final class PeerLinks {
     /// flush.
     package func flush() {
         guard !unflushed.isEmpty else { return }
-        var links: [PeerLink] = []
-        swap(&links, &unflushed)
+        var links = exchange(&unflushed, with: [])
         for link in links { link.flush() }
         links.removeAll(keepingCapacity: true)
         if unflushed.isEmpty { swap(&links, &unflushed) }
@@ -166,31 +162,27 @@ package final class PeerLinks {
     package func broadcastTime() { for link in peers.values { link.sendTime() } }
 
     /// Notifies connected peers that this member can write again (`PeerEvent.diskSpaceAvailable`).
-    package func broadcastDiskSpaceAvailable() { for link in peers.values { link.sendDiskSpaceAvailable() } }
+    package func broadcastDiskSpaceAvailable() { for link in peers.values { link.signal(.diskSpaceAvailable) } }
 
     func needsFlush(_ link: PeerLink) {
         if unflushed.contains(where: { $0 === link }) { return }
         unflushed.append(link)
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
-        let links = NIOLoopBound(self, eventLoop: loop)
-        loop.execute {
-            links.value.isFlushScheduled = false
-            links.value.flush()
+        loop.assumeIsolated().execute {
+            self.isFlushScheduled = false
+            self.flush()
         }
     }
 
     // MARK: Snapshots
 
     /// Sends a snapshot on a separate connection. `source` must stay open until `completion` is called, once, on the event loop.
-    ///
-    /// - Parameter bytesPerSecond: A rate limit; nil sends as fast as the peer reads.
     package func sendSnapshot(
-        to member: MemberID, _ header: SnapshotHeader, source: CopySource, bytesPerSecond: Int? = nil,
-        completion: @escaping (SnapshotOutcome) -> Void
+        to member: MemberID, _ header: SnapshotHeader, source: CopySource, completion: @escaping (SnapshotOutcome) -> Void
     ) {
         guard !isClosed else { return completion(.failed("stopped")) }
-        let sender = SnapshotSender(links: self, to: member, header, source: source, bytesPerSecond: bytesPerSecond, completion)
+        let sender = SnapshotSender(links: self, to: member, header, source: source, completion)
         senders[ObjectIdentifier(sender)] = sender
         sender.start()
     }
@@ -201,13 +193,6 @@ package final class PeerLinks {
     func nextSnapshotNumber() -> Int {
         snapshotNumber += 1
         return snapshotNumber
-    }
-
-    /// Runs `work` on a thread that may block, then `body` on the event loop.
-    func offLoop<Value: Sendable>(
-        _ work: @escaping @Sendable () throws -> Value, then body: @escaping (Result<Value, any Error>) -> Void
-    ) {
-        BackgroundPool.member.run(on: loop, work, completion: body)
     }
 
     // MARK: Connection callbacks
@@ -239,9 +224,7 @@ package final class PeerLinks {
         return senders.values.filter { $0.member == offer.from }.compactMap(\.connection).first(where: \.awaitsReverseConnection)
     }
 
-    func inboundStreamOpened(_ connection: AcceptedConnection) { peers[connection.member]?.incomingBegan(connection) }
-
-    func inboundConnectionEnded(_ connection: AcceptedConnection, _ end: ConnectionEnd) {
+    func inboundConnectionEnded(_ connection: AcceptedConnection) {
         accepted[ObjectIdentifier(connection)] = nil
         let member = connection.member
         guard let link = peers[member] else { return }
@@ -255,10 +238,6 @@ package final class PeerLinks {
     func maxFrameBytes(of member: MemberID) -> Int {
         peers[member] == nil ? min(limits.maxFrameBytes, PeerLimits.maxUnknownPeerFrameBytes) : limits.maxFrameBytes
     }
-
-    func recordProtocolViolation(by member: MemberID) { peers[member]?.statistics.protocolViolations += 1 }
-
-    func recordBytesReceived(_ bytes: Int, from member: MemberID) { peers[member]?.statistics.bytesReceived += UInt64(bytes) }
 
     func handleMessages(_ messages: [PeerMessage], on connection: AcceptedConnection) {
         let member = connection.member
@@ -289,7 +268,7 @@ package final class PeerLinks {
             peers[member] = link
             link.incomingBegan(connection)
         }
-        peers[member]?.setAnnouncedURLs(addresses.compactMap { parseURL($0, of: member) })
+        if let link = peers[member] { link.announcedURLs = addresses.compactMap { parseURL($0, of: member) } }
     }
 
     // MARK: Timer and shutdown
@@ -307,8 +286,7 @@ package final class PeerLinks {
     package func close() {
         guard !isClosed else { return }
         isClosed = true
-        timer?.cancel()
-        timer = nil
+        timer.take()?.cancel()
         for link in peers.values { link.close() }
         peers = [:]
         for connection in accepted.values { connection.close() }

@@ -23,8 +23,6 @@ package struct PeerStatistics: Equatable, Sendable {
     /// The bytes currently queued.
     package var bytesUnsent = 0
     package var roundTrips = RoundTrips()
-
-    init(member: MemberID) { self.member = member }
 }
 
 /// Round-trip times of the pings, one per second. Pings overtake large messages as heartbeats do, so they measure heartbeat

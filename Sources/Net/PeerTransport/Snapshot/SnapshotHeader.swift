@@ -65,12 +65,9 @@ struct SnapshotEnd: Equatable, Sendable {
     var bytes: UInt64
     /// CRC32C over the whole file.
     var checksum: UInt32
+}
 
-    init(bytes: UInt64, checksum: UInt32) {
-        self.bytes = bytes
-        self.checksum = checksum
-    }
-
+extension SnapshotEnd {
     func encode(into writer: inout ByteWriter) {
         writer.write(bytes)
         writer.writeVarint(UInt64(checksum))

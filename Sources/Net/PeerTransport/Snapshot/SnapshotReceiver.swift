@@ -1,3 +1,4 @@
+import Background
 import Codec
 import DequeModule
 import NIOCore
@@ -128,14 +129,14 @@ final class SnapshotReceiver {
         guard !isBusy, !steps.isEmpty, let file else { return }
         isBusy = true
         let step = steps.removeFirst()
-        links.offLoop({ () throws -> String? in
+        BackgroundPool.member.run(on: links.loop) { () throws -> String? in
             switch step {
             case .create: try file.create()
             case .write(let bytes): try file.write(bytes)
             case .finish(let end): return try file.finish(end)
             }
             return nil
-        }) { [self] result in
+        } completion: { [self] result in
             isBusy = false
             handleStepResult(step, result)
         }
@@ -144,9 +145,7 @@ final class SnapshotReceiver {
     private func handleStepResult(_ step: Step, _ result: Result<String?, any Error>) {
         if case .finished = phase { return cleanUp(after: result) }
         switch result {
-        case .failure(let error):
-            links.logEvent(.snapshotReceiveFailed(member, reason: "\(error)"))
-            reject("\(error)")
+        case .failure(let error): failTransfer("\(error)")
         case .success(let path):
             switch step {
             case .create: connection?.send(Frame.wrap(SnapshotReply.acceptance(from: 0)))
@@ -184,9 +183,7 @@ final class SnapshotReceiver {
 
     private func failTransfer(_ reason: String) {
         links.logEvent(.snapshotReceiveFailed(member, reason: reason))
-        connection?.send(Frame.wrap(SnapshotReply.frame(reason)))
-        connection?.closeAfterSending()
-        abandon()
+        reject(reason)
     }
 
     /// Called once a second.
@@ -212,10 +209,10 @@ final class SnapshotReceiver {
             return
         }
         switch phase {
-        case .header, .finished, .handedOver: break
+        case .handedOver: return
+        case .header, .finished: break
         case .chunks, .finishing: links.logEvent(.snapshotReceiveFailed(member, reason: reason))
         }
-        if case .handedOver = phase { return }
         abandon()
     }
 
@@ -228,14 +225,15 @@ final class SnapshotReceiver {
 
     /// Runs after the last step: removes the file, then admits the next snapshot.
     private func cleanUp(after result: Result<String?, any Error>) {
-        guard let file else { return releaseSlot() }
-        self.file = nil
+        guard let file = file.take() else { return releaseSlot() }
         // The last step may have renamed the file, and the owner does not know the new name.
         let completePath = (try? result.get()) ?? nil
-        links.offLoop({
+        BackgroundPool.member.run(on: links.loop) {
             file.discard()
             if let completePath { IncomingFile.remove(completePath) }
-        }) { [self] _ in releaseSlot() }
+        } completion: { [self] _ in
+            releaseSlot()
+        }
     }
 
     private func releaseSlot() { if links.receiver === self { links.receiver = nil } }

@@ -1,3 +1,4 @@
+import Background
 import Codec
 import DequeModule
 import HTTPTransport
@@ -35,8 +36,6 @@ final class SnapshotSender: DialedConnectionOwner {
     let member: MemberID
     private let links: PeerLinks
     private let source: CopySource
-    private let bytesPerSecond: Int?
-    private let chunkBytes: Int
     private let completion: (SnapshotOutcome) -> Void
     private var header: SnapshotHeader
     private var phase = Phase.disconnected
@@ -45,7 +44,6 @@ final class SnapshotSender: DialedConnectionOwner {
     private var isReading = false
     /// Chunks that the kernel has not accepted yet.
     private var unsentChunks = 0
-    private var startedAt = NIODeadline.now()
     private var sent = Mark()
     /// The latest values of `sent`. The peer resumes at one of them.
     private var marks: Deque<Mark> = []
@@ -57,7 +55,7 @@ final class SnapshotSender: DialedConnectionOwner {
     private var silentSeconds = 0
 
     init(
-        links: PeerLinks, to member: MemberID, _ header: SnapshotHeader, source: CopySource, bytesPerSecond: Int?,
+        links: PeerLinks, to member: MemberID, _ header: SnapshotHeader, source: CopySource,
         _ completion: @escaping (SnapshotOutcome) -> Void
     ) {
         self.links = links
@@ -65,9 +63,6 @@ final class SnapshotSender: DialedConnectionOwner {
         self.header = header
         self.header.bytes = source.size
         self.source = source
-        self.bytesPerSecond = bytesPerSecond.map { max(1, $0) }
-        // At least ten chunks per second, so that a throttled transfer is not mistaken for a stalled one.
-        chunkBytes = bytesPerSecond.map { min(links.limits.maxChunkBytes, max(1, $0 / 10)) } ?? links.limits.maxChunkBytes
         self.completion = completion
     }
 
@@ -81,7 +76,7 @@ final class SnapshotSender: DialedConnectionOwner {
         let connection = DialedConnection(.snapshot, to: member, at: routes.removeFirst(), links: links, owner: self)
         phase = .dialing(connection)
         connection.start()
-        if connection.isReverse { links.peers[member]?.sendSnapshotWaiting() }
+        if connection.isReverse { links.peers[member]?.signal(.snapshotWaiting) }
     }
 
     func connectionOpened(_ connection: DialedConnection) {
@@ -116,11 +111,7 @@ final class SnapshotSender: DialedConnectionOwner {
         guard let mark = offset == 0 ? Mark() : marks.first(where: { $0.offset == offset }) else {
             return end(.failed("the peer cannot resume the transfer"))
         }
-        if canPeerResume {
-            links.logEvent(.snapshotResumed(member, header.position, offset: mark.offset))
-        } else {
-            startedAt = .now()
-        }
+        if canPeerResume { links.logEvent(.snapshotResumed(member, header.position, offset: mark.offset)) }
         marks.removeAll { $0.offset > mark.offset }
         (phase, sent, canPeerResume) = (.streaming(connection), mark, true)
         ping(connection)
@@ -143,15 +134,14 @@ final class SnapshotSender: DialedConnectionOwner {
             return connection.flush()
         }
         isReading = true
-        if let delay = throttleDelay { return resumeAfter(delay) }
-        let (source, start, count) = (source, sent, Int(min(UInt64(chunkBytes), source.size - sent.offset)))
-        links.offLoop({ () throws -> (frame: ByteBuffer, end: Mark) in
+        let (source, start, count) = (source, sent, Int(min(UInt64(links.limits.maxChunkBytes), source.size - sent.offset)))
+        BackgroundPool.member.run(on: links.loop) { () throws -> (frame: ByteBuffer, end: Mark) in
             let bytes = try source.read(start.offset, count)
             var end = start
             end.offset += UInt64(count)
             end.checksum.update(bytes)
             return (Frame.wrap([FrameKind.snapshotChunk.rawValue] + bytes), end)
-        }) { [self] result in
+        } completion: { [self] result in
             isReading = false
             // The transfer may have resumed elsewhere meanwhile.
             guard case .streaming(let current) = phase, current === connection else { return pump() }
@@ -168,28 +158,12 @@ final class SnapshotSender: DialedConnectionOwner {
         if marks.count > Self.maxMarks { marks.removeFirst() }
         if mark.offset > interruption?.offset ?? 0 { interruption = nil }
         unsentChunks += 1
-        connection.send(frame) { [self] _ in
+        connection.send(frame) { [self] in
             unsentChunks -= 1
             silentSeconds = 0
             pump()
         }
         pump()
-    }
-
-    /// The delay needed to stay within `bytesPerSecond`, if any.
-    private var throttleDelay: TimeAmount? {
-        guard let bytesPerSecond else { return nil }
-        let due = startedAt + .nanoseconds(Int64(Double(sent.offset) / Double(bytesPerSecond) * 1e9))
-        let now = NIODeadline.now()
-        return due > now ? due - now : nil
-    }
-
-    private func resumeAfter(_ delay: TimeAmount) {
-        let sender = NIOLoopBound(self, eventLoop: links.loop)
-        links.loop.scheduleTask(in: delay) {
-            sender.value.isReading = false
-            sender.value.pump()
-        }
     }
 
     /// Unused: the completion of `send` drives the next chunk.
