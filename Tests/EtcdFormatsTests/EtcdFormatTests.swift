@@ -61,7 +61,7 @@ struct EtcdFormatTests {
         #expect(keys.suffix(2).map { String(decoding: $0.key, as: UTF8.self) } == ["k2", "k1"])
         #expect(keys.last == KeyValue(key: Array("k1".utf8), modified: 14), "the deletion at the latest revision")
         #expect(keys.contains(KeyValue(key: Array("k3".utf8), value: Array("v8".utf8), created: 4, modified: 9, version: 2)))
-        #expect(!MVCCDatabase.isDatabaseFile(directory.log) && MVCCDatabase.isDatabaseFile(directory.database))
+        #expect(!BoltFile.isBoltFile(directory.log) && BoltFile.isBoltFile(directory.database))
     }
 
     @Test("The v2 store is read from a snapshot and the log entries after it")

@@ -37,8 +37,7 @@ struct EtcdNumberTests {
         var file = BoltFileWriter()
         file.put([0, 0, 0, 0, 0, 0, 0, 9, UInt8(ascii: "_"), 0, 0, 0, 0, 0, 0, 0, 0], [])
         file.endBucket("key")
-        let beginning = file.finish()
-        let found = try read([], rest: (file.takeOutput(), beginning))
+        let found = try read([], rest: file.finish())
         #expect(found.revision == 9 && found.keys.isEmpty)
     }
 

@@ -12,8 +12,8 @@ struct LiveBoltCopyTests {
         var writer = BoltFileWriter()
         for key in keys { writer.put(key.bigEndianBytes + [UInt8](repeating: 0, count: 400), [1]) }
         writer.endBucket("key")
-        let beginning = writer.finish()
-        try Data(beginning + writer.takeOutput().dropFirst(beginning.count)).write(to: URL(fileURLWithPath: path))
+        let (end, beginning) = writer.finish()
+        try Data(beginning + end.dropFirst(beginning.count)).write(to: URL(fileURLWithPath: path))
     }
 
     private func keys(of file: BoltFile) throws(StorageError) -> [Int] {

@@ -1,6 +1,7 @@
 import EtcdFormats
-import Recovery
 import Testing
+
+@testable import Recovery
 
 @Suite("The comparison of the members' data before an import")
 struct ImportComparisonTests {

@@ -1,6 +1,7 @@
 import Raft
-import Recovery
 import Testing
+
+@testable import Recovery
 
 @Suite("The election of the source of an import")
 struct ImportVoteTests {

@@ -19,21 +19,20 @@ enum UpgradeCommands {
 
     private static func connect(_ invocation: V3.Invocation) async throws -> InspectClient {
         guard invocation.arguments.isEmpty else {
-            throw CommandError(v3: "this command takes no arguments", status: CommandError.badUsage)
+            throw CommandError(usage: "this command takes no arguments")
         }
         return try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
     }
 
     @Sendable private static func status(_ invocation: V3.Invocation) async throws {
         let isJSON = try invocation.printsJSON()
-        let (report, _): (Inspect.UpgradeReport, _) = try await connect(invocation).callAny(
-            Inspect.upgradePath, Inspect.Request())
+        let (report, _): (Inspect.UpgradeReport, _) = try await connect(invocation).callAny(Inspect.upgradePath)
         invocation.console.line(isJSON ? report.json.line : report.table + "\n" + report.summary)
     }
 
     @Sendable private static func finalize(_ invocation: V3.Invocation) async throws {
         let (client, console) = (try await connect(invocation), invocation.console)
-        let (report, _): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath, Inspect.Request())
+        let (report, _): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath)
         console.line(report.table)
         guard report.target > report.format else { return console.line(report.summary) }
         guard report.obstacles.isEmpty else { throw CommandError(lines: report.summary) }

@@ -23,13 +23,7 @@ package struct FieldChange: Equatable, Sendable {
     /// The parts of a value, each with what it adds to the path.
     private typealias Children = [(step: [UInt8], side: Side)]
 
-    static func list(from old: Side, to new: Side) -> [FieldChange] {
-        var changes: [FieldChange] = []
-        compare(old, new, path: [], into: &changes)
-        return changes
-    }
-
-    private static func compare(_ old: Side?, _ new: Side?, path: [UInt8], into changes: inout [FieldChange]) {
+    static func compare(_ old: Side?, _ new: Side?, path: [UInt8] = [], into changes: inout [FieldChange]) {
         guard let old, let new, let (before, after) = children(old, new) else {
             let text = String(decoding: path.dropFirst(), as: UTF8.self)
             return changes.append(FieldChange(path: text, old: old?.shown, new: new?.shown))

@@ -10,6 +10,8 @@ struct ObjectDecoder {
     private static let maxBytes = 2 << 20
     /// Deeper messages are shown as bytes. This bounds the recursion, and how often a byte is examined.
     private static let maxDepth = 24
+    /// The values that `omitempty` leaves out.
+    private static let emptyValues: [JSONValue] = [.null, .bool(false), JSONValue(0), .string([])]
 
     /// Bounds time and memory, because an empty message of two bytes stands for all the fields of its type.
     private var remainingFields = 1_000_000
@@ -42,7 +44,7 @@ struct ObjectDecoder {
             let isStored = unread.removeValue(forKey: field.number) != nil
             if field.name.isEmpty {
                 members += value.members
-            } else if !field.omitsEmpty || (field.shape == .plain ? !Self.isZero(value) : isStored) {
+            } else if !field.omitsEmpty || (field.shape == .plain ? !Self.emptyValues.contains(value) : isStored) {
                 members.append((field.name, value))
             }
         }
@@ -95,10 +97,7 @@ struct ObjectDecoder {
             return JSONValue(time.text(wrapper == .time ? .shortest : .microseconds))
         case .quantity: return JSONValue(message.fields.isEmpty ? "0" : message.text(1))
         case .intOrString: return message.integer(1) == 1 ? JSONValue(message.text(3)) : JSONValue(message.integer(2) ?? 0)
-        case .strings:
-            var elements: [JSONValue] = []
-            for case (1, .bytes(let bytes)) in message.fields { elements.append(.string(Array(bytes))) }
-            return .array(elements)
+        case .strings: return .array(message.repeated(1).map { .string(Array($0)) })
         case .json:
             guard let raw = message.bytes(1) else { return .null }
             return parseJSON(Array(raw))
@@ -126,16 +125,6 @@ struct ObjectDecoder {
         case .bool, .int: return decodeValue(.varint(0), as: type)
         case .bytes: return .null
         case .string, .wrapper, .message: return decodeValue(.bytes([]), as: type)
-        }
-    }
-
-    private static func isZero(_ value: JSONValue) -> Bool {
-        switch value {
-        case .null: true
-        case .bool(let flag): !flag
-        case .number(let digits): digits == [UInt8(ascii: "0")]
-        case .string(let bytes): bytes.isEmpty
-        case .array, .object: false
         }
     }
 

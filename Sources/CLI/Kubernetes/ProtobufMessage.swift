@@ -27,6 +27,10 @@ struct ProtobufMessage {
         if case .bytes(let bytes) = fields.last(where: { $0.number == number })?.value { bytes } else { nil }
     }
 
+    func repeated(_ number: Int) -> [ArraySlice<UInt8>] {
+        fields.compactMap { if case (number, .bytes(let bytes)) = $0 { bytes } else { nil } }
+    }
+
     func integer(_ number: Int) -> Int64? {
         if case .varint(let bits) = fields.last(where: { $0.number == number })?.value { Int64(bitPattern: bits) } else { nil }
     }

@@ -94,3 +94,19 @@ extension KeyDifference {
     /// The fields of the key's last change, with `change` for the kind and the state before its first change as `before`.
     package var json: JSONValue { (["change": kind] as JSONValue).adding(last.json(before: before)) }
 }
+
+extension TimeText {
+    package static func json(_ time: Int64) -> JSONValue? {
+        time == 0 ? nil : exact(time).json
+    }
+}
+
+extension HistoryPosition: JSONConvertible {
+    package var json: JSONValue {
+        ["index": index, "revision": revision, "v2Index": keysIndex, "time": TimeText.json(time)]
+    }
+}
+
+extension RetainedWindow: JSONConvertible {
+    package var json: JSONValue { ["start": start, "end": end] }
+}

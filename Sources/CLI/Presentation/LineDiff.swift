@@ -45,12 +45,9 @@ package enum LineDiff {
 
     private static func compare(_ old: [String], _ new: [String]) -> [Edit] {
         var (removed, inserted) = (Set<Int>(), Set<Int>())
-        for change in new.difference(from: old) {
-            switch change {
-            case .remove(let offset, _, _): removed.insert(offset)
-            case .insert(let offset, _, _): inserted.insert(offset)
-            }
-        }
+        let difference = new.difference(from: old)
+        for case .remove(let offset, _, _) in difference { removed.insert(offset) }
+        for case .insert(let offset, _, _) in difference { inserted.insert(offset) }
         var (edits, left, right) = ([Edit](), 0, 0)
         while left < old.count || right < new.count {
             if removed.contains(left) {

@@ -74,64 +74,57 @@ extension Deletion {
 }
 
 extension UndeletePlan.Item {
-    private var outcome: (status: String, reason: String?) {
+    private var status: String {
         switch verdict {
-        case .restore: ("restore", nil)
-        case .rescue: ("rescue", "it is terminating, and gets its state from before the deletion")
-        case .adopt: ("adopt", "it gets its owner reference back")
-        case .present: ("present", nil)
-        case .regenerated: ("skip", "it is left to its controller")
-        case .cleanedUp: ("skip", "it came back, and its controller has cleaned it up")
-        case .transient: ("skip", "it was created and deleted during the accident; if you need it, undelete it by name")
-        case .superseded:
-            ("conflict", "the history has a later state of this name, but not its deletion; `kube get` prints that state")
+        case .restore, .stopping: "restore"
+        case .rescue: "rescue"
+        case .adopt: "adopt"
+        case .present: "present"
+        default: isMissing ? "conflict" : "skip"
+        }
+    }
+
+    private var reason: String? {
+        switch verdict {
+        case .restore, .present: nil
+        case .rescue: "it is terminating, and gets its state from before the deletion"
+        case .adopt: "it gets its owner reference back"
+        case .regenerated: "it is left to its controller"
+        case .cleanedUp: "it came back, and its controller has cleaned it up"
+        case .transient: "it was created and deleted during the accident; if you need it, undelete it by name"
+        case .superseded: "the history has a later state of this name, but not its deletion; `kube get` prints that state"
         case .ambiguous(let other):
-            (
-                "conflict",
-                "it was deleted, created again and deleted again; undelete it by name, with --until \(change.index) or --until \(other)"
-            )
-        case .reinstalled: ("conflict", "its release was installed again since, and Helm would take this version for the latest")
+            "it was deleted, created again and deleted again; undelete it by name, with --until \(change.index) or --until \(other)"
+        case .reinstalled: "its release was installed again since, and Helm would take this version for the latest"
         case .contradictsCRD(let reason):
-            ("conflict", "kube-apiserver could not decode it: \(reason); adapt and apply the output of `kube get`")
+            "kube-apiserver could not decode it: \(reason); adapt and apply the output of `kube get`"
         case .unreadable(let reason):
-            (
-                "conflict",
-                "kube-apiserver may fail on it, and then on its whole kind: \(reason); add --assume-readable once you know that it can decode it"
-            )
+            "kube-apiserver may fail on it, and then on its whole kind: \(reason); add --assume-readable once you know that it can decode it"
         case .addressOutOfRange(let address):
-            ("conflict", "no ServiceCIDR contains its cluster IP \(address); apply `kube get` without the address")
-        case .replaced: ("conflict", "an object with this name was created since")
-        case .deletedAgain: ("conflict", "it was deleted again since; --force restores it as it was before this accident")
-        case .staysOrphaned: ("skip", "it lost its owner reference, and was changed or deleted since")
-        case .needsContainer(let container): ("conflict", "first undelete \(container.argumentText)")
-        case .needsOwner(let owner):
-            (isMissing ? "conflict" : "skip", "its owner \(owner) is gone, so Kubernetes would delete it again")
-        case .namespaceReplaced:
-            ("conflict", "its namespace was created again, perhaps for someone else; --force restores it there")
-        case .stopping: ("restore", "once its kubelet has stopped it, which cannot be cancelled")
-        case .needsNode(let node): ("conflict", "its node \(node.name) is gone; apply `kube get` without the nodeName")
+            "no ServiceCIDR contains its cluster IP \(address); apply `kube get` without the address"
+        case .replaced: "an object with this name was created since"
+        case .deletedAgain: "it was deleted again since; --force restores it as it was before this accident"
+        case .staysOrphaned: "it lost its owner reference, and was changed or deleted since"
+        case .needsContainer(let container): "first undelete \(container.argumentText)"
+        case .needsOwner(let owner): "its owner \(owner) is gone, so Kubernetes would delete it again"
+        case .namespaceReplaced: "its namespace was created again, perhaps for someone else; --force restores it there"
+        case .stopping: "once its kubelet has stopped it, which cannot be cancelled"
+        case .needsNode(let node): "its node \(node.name) is gone; apply `kube get` without the nodeName"
         case .needsClaim(let claim):
-            (
-                "conflict",
-                "Kubernetes would delete its storage; first undelete \(claim.argumentText), or apply `kube get` with the policy Retain"
-            )
+            "Kubernetes would delete its storage; first undelete \(claim.argumentText), or apply `kube get` with the policy Retain"
         case .addressTaken(let address, let holder):
-            (
-                "conflict",
-                "its \(address) was given to \(holder.argumentText); delete that, or apply `kube get` without the address"
-            )
+            "its \(address) was given to \(holder.argumentText); delete that, or apply `kube get` without the address"
         }
     }
 
     package func text(caveat: String?) -> String {
-        let (status, reason) = outcome
         let notes = [reason, caveat.map { "WARNING: " + $0 }].compactMap { $0 }.joined(separator: "; ")
         return ColumnLayout.padded(status, to: 10) + key.argumentText
             + (notes.isEmpty ? "" : "  " + SafeText.escaped(notes.utf8))
     }
 
     package func json(caveat: String?) -> JSONValue {
-        key.json.adding(["uid": node.metadata?.uid, "status": outcome.status, "reason": outcome.reason, "warning": caveat])
+        key.json.adding(["uid": node.metadata?.uid, "status": status, "reason": reason, "warning": caveat])
     }
 }
 

@@ -19,19 +19,13 @@ package struct UsageReport: Equatable, Sendable {
         /// A prefix that ends with a slash, or a whole key.
         package var prefix: [UInt8]
         package var amount: Amount
-
-        package init(prefix: [UInt8], amount: Amount) { (self.prefix, self.amount) = (prefix, amount) }
     }
 
     package var prefix: [UInt8]
     /// The largest groups, largest first.
     package var groups: [Group]
     /// The sum of the groups that are not listed.
-    package var other: Amount
-
-    package init(prefix: [UInt8], groups: [Group], other: Amount = Amount()) {
-        (self.prefix, self.groups, self.other) = (prefix, groups, other)
-    }
+    package var other = Amount()
 
     package var total: Amount { groups.reduce(into: other) { $0.add($1.amount) } }
 }

@@ -67,8 +67,8 @@ struct BoltFileWriter {
         buckets.add(Array(name.utf8), root, isBucket: true)
     }
 
-    /// - Returns: The header pages. The caller writes all remaining output, then overwrites the start of the file with them.
-    mutating func finish() -> [UInt8] {
+    /// - Returns: The last bytes to append, and the header pages that then overwrite the start of the file.
+    mutating func finish() -> (end: [UInt8], beginning: [UInt8]) {
         let root = write(buckets, .leaf).page
         var head: [UInt8] = []
         for number in UInt64(0)...1 {
@@ -80,7 +80,7 @@ struct BoltFileWriter {
             meta += BoltFile.checksum(of: meta[...]).littleEndianBytes
             head += Self.page(number, .meta, count: 0, meta)
         }
-        return head + Self.page(2, .freeList, count: 0, [])
+        return (takeOutput(), head + Self.page(2, .freeList, count: 0, []))
     }
 
     private mutating func endLeaf() {

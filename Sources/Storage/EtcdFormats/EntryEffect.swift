@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import GoCompat
 import MVCC
 import StorageFiles
 import V2Store
@@ -36,11 +37,11 @@ package enum EntryEffect: Equatable {
         if request.hasV2 {
             self = Self.effect(of: request.v2)
         } else if request.hasClusterVersionSet {
-            self = .v2System([Self.set("/0/version", request.clusterVersionSet.ver)])
+            self = .v2System([Self.set("/0/version", request.clusterVersionSet.ver.utf8)])
         } else if request.hasClusterMemberAttrSet {
             let change = request.clusterMemberAttrSet
-            let attributes = ["name": change.memberAttributes.name]
-            self = .v2System([Self.set("/0/members/\(String(change.memberID, radix: 16))/attributes", Self.json(attributes))])
+            let attributes = (try? JSONEncoder().encode(["name": change.memberAttributes.name])) ?? Data("{}".utf8)
+            self = .v2System([Self.set("/0/members/\(String(change.memberID, radix: 16))/attributes", attributes)])
         } else if let change = LoggedAuthChange(request) {
             self = .auth(change)
         } else if let change = request.alarm, [.activate, .deactivate].contains(change.action),
@@ -52,14 +53,10 @@ package enum EntryEffect: Equatable {
         }
     }
 
-    private static func set(_ path: String, _ value: String) -> Command {
+    private static func set(_ path: String, _ value: some Sequence<UInt8>) -> Command {
         var command = Command(.set, TreePath(path))
-        command.value = Array(value.utf8)
+        command.value = Array(value)
         return command
-    }
-
-    private static func json(_ attributes: [String: String]) -> String {
-        (try? JSONEncoder().encode(attributes)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
     }
 
     private static let methods = Set(["PUT", "POST", "DELETE", "QGET", "SYNC"].map { Data($0.utf8) })
@@ -167,5 +164,33 @@ package enum EntryEffect: Equatable {
             case .equal, .UNRECOGNIZED: .equal
             }
         return Compare(KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd)), relation, subject)
+    }
+}
+
+/// A configuration change in etcd's Raft log.
+package struct MemberChange: Equatable {
+    package enum Kind { case add, addLearner, promote, update, remove }
+
+    package let kind: Kind
+    package let id: UInt64
+    package let name: String?
+    package let peerURLs: [String]
+
+    private struct Context: Decodable {
+        let name: String?
+        let peerURLs: [String]?
+        let isPromote: Bool?
+    }
+
+    init(_ change: Etcdfiles_ConfChange) {
+        let context = try? CheckedJSON.decode(Context.self, from: change.context)
+        (id, name, peerURLs) = (change.nodeID, context?.name, context?.peerURLs ?? [])
+        kind =
+            switch change.type {
+            case .removeNode: .remove
+            case .updateNode: .update
+            case .addLearnerNode: .addLearner
+            case .addNode, .UNRECOGNIZED: context?.isPromote == true ? .promote : .add
+            }
     }
 }

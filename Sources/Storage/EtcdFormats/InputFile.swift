@@ -13,7 +13,7 @@ final class InputFile {
         descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         var info = stat()
         guard descriptor >= 0, fstat(descriptor, &info) == 0 else {
-            let reason = String(cString: strerror(errno)).lowercased()
+            let reason = FileOperations.errorText(errno)
             if descriptor >= 0 { close(descriptor) }
             throw .failed("cannot read \(path): \(reason)")
         }
@@ -27,10 +27,8 @@ final class InputFile {
         do {
             return try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(suffix) }.sorted()
         } catch {
-            throw .failed(
-                "cannot read \(directory): "
-                    + (access(directory, R_OK | X_OK) == 0
-                        ? "it is not a directory" : String(cString: strerror(errno)).lowercased()))
+            let reason = access(directory, R_OK | X_OK) == 0 ? "it is not a directory" : FileOperations.errorText(errno)
+            throw .failed("cannot read \(directory): \(reason)")
         }
     }
 
@@ -55,9 +53,8 @@ final class InputFile {
             initialised = filled
         }
         guard filled == count else {
-            throw .failed(
-                "cannot read \(path): "
-                    + (code == 0 ? "the file was truncated while being read" : String(cString: strerror(code)).lowercased()))
+            let reason = code == 0 ? "the file was truncated while being read" : FileOperations.errorText(code)
+            throw .failed("cannot read \(path): \(reason)")
         }
         return read
     }

@@ -48,10 +48,7 @@ package struct LiveBoltCopy {
     }
 
     /// Returns the last bytes to append, and the bytes that then overwrite the start of the copy.
-    package mutating func finish() -> (end: [UInt8], beginning: [UInt8]) {
-        let beginning = writer.finish()
-        return (writer.takeOutput(), beginning)
-    }
+    package mutating func finish() -> (end: [UInt8], beginning: [UInt8]) { writer.finish() }
 
     /// Repeats `body` until no commit overlaps it. Only then does its result or its error count.
     static func read<Value>(_ path: String, _ body: (BoltFile, _ attempt: Int) throws(StorageError) -> Value)

@@ -46,9 +46,6 @@ package struct MVCCDatabase {
         return try file.value(of: key, in: "members_removed") != nil
     }
 
-    /// Returns true if the file is in bbolt format.
-    package static func isDatabaseFile(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
-
     /// Returns each member's hexadecimal ID and its attributes as JSON.
     package func members() throws(StorageError) -> [(id: [UInt8], json: [UInt8])] {
         var (pairs, members) = (try file.pairs(in: "members"), [(id: [UInt8], json: [UInt8])]())

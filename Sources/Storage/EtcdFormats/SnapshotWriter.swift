@@ -52,16 +52,13 @@ package struct SnapshotWriter {
             file.put(id.bigEndianBytes, try encode(lease))
         }
         file.endBucket("lease")
-        for name in ["members", "members_removed", "meta"] {
-            if name == "meta", compacted > 0 {
-                for key in ["finishedCompactRev", "scheduledCompactRev"] {
-                    file.put(Array(key.utf8), Self.changeKey(compacted, 0))
-                }
-            }
-            file.endBucket(name)
+        file.endBucket("members")
+        file.endBucket("members_removed")
+        for key in ["finishedCompactRev", "scheduledCompactRev"] where compacted > 0 {
+            file.put(Array(key.utf8), Self.changeKey(compacted, 0))
         }
-        let beginning = file.finish()
-        return (file.takeOutput(), beginning)
+        file.endBucket("meta")
+        return file.finish()
     }
 
     private static func changeKey(_ revision: Int64, _ subRevision: Int64) -> [UInt8] {

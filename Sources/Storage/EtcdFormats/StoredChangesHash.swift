@@ -34,13 +34,11 @@ package struct StoredChangesHash {
     }
 
     private func visitChanges(
-        upTo revision: Int64,
-        _ body: ((key: ArraySlice<UInt8>, value: ArraySlice<UInt8>), _ main: Int64, _ isDeletion: Bool) throws(StorageError) ->
-            Void
+        upTo revision: Int64, _ body: (BoltFile.Pair, _ main: Int64, _ isDeletion: Bool) throws(StorageError) -> Void
     ) throws(StorageError) {
         var pairs = try file.pairs(in: "key")
         while let pair = try pairs.next(), let main: Int64 = pair.key.bigEndian(at: 0), main <= revision {
-            try body((pair.key, pair.value), main, pair.key.count > 17)
+            try body(pair, main, pair.key.count > 17)
         }
     }
 }

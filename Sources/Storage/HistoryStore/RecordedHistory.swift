@@ -1,11 +1,10 @@
 import History
 import MVCC
-import Raft
 import StorageFiles
 
 /// The history in a set of segments. Segments may overlap, as after a restart or when several members feed one archive.
-/// Confined to one thread.
-package final class RecordedHistory: ChangeSource {
+/// A range of indexes must lie within one window, so that a result is never silently incomplete. Confined to one thread.
+package final class RecordedHistory {
     /// The entries after `start`, up to the end of a segment.
     package struct Part: Sendable {
         package let segment: SegmentCatalog.Item
@@ -16,6 +15,7 @@ package final class RecordedHistory: ChangeSource {
 
     /// In order and without overlaps.
     package private(set) var parts: [Part] = []
+    /// In ascending order, with a gap between neighbours.
     package private(set) var windows: [RetainedWindow] = []
     /// Polled during queries; true ends them with an error.
     package var isCancelled: () -> Bool = { false }
@@ -106,7 +106,7 @@ package final class RecordedHistory: ChangeSource {
         } catch { throw .unreadable(error.description) }
     }
 
-    // MARK: ChangeSource
+    // MARK: Queries
 
     /// The entries after the last recorded one. They decide what a later time means.
     package enum Sequel {
@@ -120,15 +120,11 @@ package final class RecordedHistory: ChangeSource {
         case log(start: UInt64, entries: [HistoryPosition], steps: [ClockStep])
     }
 
-    package func index(at moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64 {
-        try index(at: moment, in: space, followedBy: .nothing)
-    }
-
-    /// Resolves a moment. Every command does so here, whatever its source.
+    /// Resolves a moment. Every command does so here, whatever its source. `Moment.revision` means the counter of `space`.
     ///
     /// - Parameter last: The last entry that a time may mean, if that is not the last recorded one.
-    package func index(at moment: Moment, in space: KeySpace, followedBy sequel: Sequel, last: UInt64? = nil) throws(HistoryError)
-        -> UInt64
+    package func index(at moment: Moment, in space: KeySpace, followedBy sequel: Sequel = .nothing, last: UInt64? = nil)
+        throws(HistoryError) -> UInt64
     {
         switch moment {
         case .index(let index):
@@ -208,6 +204,7 @@ package final class RecordedHistory: ChangeSource {
         return try read(part) { (segment) throws(StorageError) in try segment.position(at: index).position }
     }
 
+    /// Visits the changes of the entries after `start` and up to `end`, in order, until `body` returns false.
     package func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Bool)
         throws(HistoryError)
     {
@@ -242,6 +239,7 @@ package final class RecordedHistory: ChangeSource {
         return (changes, isLast ? ChangeCursor(after: end) : next)
     }
 
+    /// Returns the keys that the entries after `start` and up to `end` changed, including those whose changes cancel out.
     package func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)
         -> DifferencePage
     {
@@ -283,5 +281,50 @@ package final class RecordedHistory: ChangeSource {
             bytes += difference.bytes
         }
         return merged
+    }
+
+    /// Visits the entries after `start` and up to `end` with their changes, until `body` returns false.
+    ///
+    /// - Parameter keys: Disjoint selections of the changes to read; nil reads all.
+    package func visitEntries(
+        after start: UInt64, upTo end: UInt64, changesOf keys: [KeySelection]?, _ body: (RecordedEntry, EntryChanges) -> Bool
+    ) throws(HistoryError) {
+        try visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            var selected: [Int64] = []
+            for selection in keys ?? [] { selected += try segment.changeNumbers(of: selection, after: start, upTo: end) }
+            let all = stride(from: try segment.lastChange(upTo: start), to: try segment.lastChange(upTo: end), by: 1)
+            let numbers =
+                keys == nil ? AnyIterator(all.lazy.map { $0 + 1 }.makeIterator()) : AnyIterator(selected.sorted().makeIterator())
+            var (next, index) = (try numbers.next().map(segment.change), start)
+            while index < end {
+                for recorded in try segment.entries(after: index, upTo: end) {
+                    index += 1
+                    var changes = EntryChanges()
+                    while let change = next, change.index <= index {
+                        changes.append(change)
+                        next = try numbers.next().map(segment.change)
+                    }
+                    guard body(recorded, changes) else { return false }
+                }
+            }
+            return true
+        }
+    }
+}
+
+/// The changes that one entry made. A range deletion may have millions, so only the first ones are kept.
+package struct EntryChanges: Sendable {
+    package private(set) var first: [KeyChange] = []
+    package private(set) var count = 0
+    private var bytes = 0
+
+    package init() {}
+
+    mutating func append(_ change: KeyChange) {
+        let limit = PageLimit()
+        count += 1
+        guard first.count < limit.items, bytes < limit.bytes else { return }
+        first.append(change)
+        bytes += change.bytes
     }
 }

@@ -157,7 +157,8 @@ package final class Segment {
         guard index > header.start.index, let recorded = try entries(after: index - 1, upTo: index).first else {
             return (header.start.position, header.start.term)
         }
-        let time = try integer("SELECT time FROM log WHERE \"index\" <= \(index) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+        let time = try connection.integer(
+            "SELECT time FROM log WHERE \"index\" <= \(index) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
         let position = HistoryPosition(
             index: index, time: time ?? header.start.position.time, revision: recorded.revision, keysIndex: recorded.keysIndex)
         return (position, recorded.entry.term)
@@ -190,16 +191,12 @@ package final class Segment {
     /// The first entry after `start` that reaches a v3 revision or a v2 index.
     func firstIndex(after start: UInt64, reaching revision: Int64, in space: KeySpace) throws(StorageError) -> UInt64? {
         let condition = "\(space == .v3 ? "revision" : "keys_index") >= \(revision)"
-        return try integer(
+        return try connection.integer(
             """
             SELECT "index" FROM log WHERE "index" > \(start) AND "index" <= \(header.end.index) AND \(condition)
             ORDER BY "index" LIMIT 1
             """
         ).map { UInt64(clamping: $0) }
-    }
-
-    private func integer(_ sql: String) throws(StorageError) -> Int64? {
-        try connection.integer(sql)
     }
 
     // MARK: Changes
@@ -291,7 +288,7 @@ package final class Segment {
 
     func lastChange(upTo index: UInt64) throws(StorageError) -> Int64 {
         guard index > header.start.index else { return 0 }
-        guard let number = try integer("SELECT last_change FROM log WHERE \"index\" = \(index)"), number >= 0 else {
+        guard let number = try connection.integer("SELECT last_change FROM log WHERE \"index\" = \(index)"), number >= 0 else {
             throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is missing")
         }
         return number

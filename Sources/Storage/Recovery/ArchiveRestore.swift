@@ -106,10 +106,6 @@ package struct ArchiveRestore {
         }
     }
 
-    package func run(as member: Restore, into path: String) throws(StorageError) -> Report {
-        try run(as: member, with: DirectoryBuilder(path))
-    }
-
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
     package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(StorageError)
         -> Report

@@ -4,7 +4,6 @@ import RaftLog
 import StateStore
 import StateTransfer
 import StorageFiles
-import V2Store
 
 /// Offline compaction: copies a data directory with the same identity, state and history, but without the applied log entries.
 package enum Compaction {

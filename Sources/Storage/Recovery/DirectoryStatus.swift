@@ -68,8 +68,9 @@ package struct DirectoryStatus: Sendable {
         let cluster = identity.cluster
         timeline = Timeline(cluster: cluster, number: current.timeline)
         progress?("reading the history", 0, nil)
-        history = HistorySummary(directory.history) { () throws(StorageError) in
-            try HistoryDirectory(of: directory, cluster: cluster)
+        history = HistorySummary(summarizing: directory.history) { () throws(StorageError) in
+            let files = try HistoryDirectory(of: directory, cluster: cluster)
+            return (files, files.bases.map(\.mark.position), files.segments.count)
         }
         applied = state.applied
         keysIndex = state.keysIndex
@@ -95,21 +96,17 @@ package struct DirectoryStatus: Sendable {
         _ reader: DirectoryReader, _ current: StateMachine
     ) throws(StorageError) -> (UInt64, UInt64) {
         let buffer = current.tree.table.active
-        var (nodes, directories) = try reader.stateReader.counts()
-        guard !buffer.isEmpty else { return (nodes, directories) }
-        (nodes, directories) = (0, 0)
+        guard !buffer.isEmpty else { return try reader.stateReader.counts() }
         let newest = buffer.latestChanges
         let touched = Set(newest.map(\.path))
+        var nodes = UInt64(newest.count { $0.node != nil })
+        var directories = UInt64(newest.count { $0.node?.isDirectory == true })
         try reader.stateReader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
             if !touched.contains(path), !buffer.isCleared(path) {
                 nodes += 1
                 directories += node.isDirectory ? 1 : 0
             }
             return true
-        }
-        for case let node? in newest.map(\.node) {
-            nodes += 1
-            directories += node.isDirectory ? 1 : 0
         }
         return (nodes, directories)
     }

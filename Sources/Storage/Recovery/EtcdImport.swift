@@ -1,6 +1,7 @@
 import Auth
 import Bcrypt
 import EtcdFormats
+import MVCC
 import Raft
 import StateStore
 import StateTransfer
@@ -22,7 +23,7 @@ struct EtcdImport {
 
     /// Returns true if `path` is an etcd data directory or snapshot.
     static func isEtcdData(_ path: String) -> Bool {
-        FileOperations.isDirectory(path) ? DataDirectory(path: path).holdsEtcdFiles : MVCCDatabase.isDatabaseFile(path)
+        FileOperations.isDirectory(path) ? DataDirectory(path: path).holdsEtcdFiles : BoltFile.isBoltFile(path)
     }
 
     /// - Parameter skipsDigest: Accepts a snapshot without verifying its SHA-256 digest.
@@ -51,11 +52,11 @@ struct EtcdImport {
     }
 
     /// The index and term of the entry that precedes those of `log`.
-    var logStart: (index: UInt64, term: UInt64) {
+    private var logStart: (index: UInt64, term: UInt64) {
         Self.membershipSource(database, snapshot).map { ($0.applied, $0.term) } ?? (snapshot?.index ?? 0, snapshot?.term ?? 0)
     }
 
-    func addMembersOfDatabase(to systemKeys: inout V2SystemKeys) throws(StorageError) {
+    private func addMembersOfDatabase(to systemKeys: inout V2SystemKeys) throws(StorageError) {
         guard let database = Self.membershipSource(database, snapshot) else { return }
         for member in try database.members() {
             systemKeys.addMember(id: member.id, json: member.json)
@@ -80,7 +81,9 @@ struct EtcdImport {
 
     /// Information about the source that is not part of the backup.
     struct Outcome {
-        /// The name of the member that owned the directory, as recorded in the cluster's membership.
+        /// The member that owned the directory; nil for a snapshot.
+        let owner: UInt64?
+        /// Its name, as recorded in the cluster's membership.
         let name: String?
         let peerURLs: [String]
         /// The number of members in the etcd cluster; 0 for a snapshot.
@@ -139,8 +142,8 @@ struct EtcdImport {
         }
         let member = log.map { systemKeys.member($0.node) }
         return Outcome(
-            name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: systemKeys.memberCount, notices: notices,
-            corruptMembers: alarms.filter { $0.kind == .corrupt }.map(\.member).sorted(), endHash: endHash)
+            owner: log?.node, name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: systemKeys.memberCount,
+            notices: notices, corruptMembers: alarms.filter { $0.kind == .corrupt }.map(\.member).sorted(), endHash: endHash)
     }
 
     /// Applies the entries that are known to be committed, as etcd does at startup. etcd persists its v2 store only in snapshots,
@@ -186,7 +189,7 @@ struct EtcdImport {
     }
 
     /// Returns the commands that make a membership change; none if etcd rejects it.
-    func commands(for change: MemberChange, _ systemKeys: V2SystemKeys) throws(StorageError) -> [Command] {
+    private func commands(for change: MemberChange, _ systemKeys: V2SystemKeys) throws(StorageError) -> [Command] {
         // The limit on learners is a flag, so only the database shows whether a second one was accepted.
         if change.kind == .addLearner, let database, systemKeys.members.contains(where: \.isLearner),
             try !database.hasSeenMember(change.id)
@@ -226,5 +229,55 @@ struct EtcdImport {
                 "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)")
         }
         return notices
+    }
+
+    /// Summarizes the log of a data directory, without reading the keys.
+    ///
+    /// - Returns: The member's initial vote, and etcd's internal keys after the last entry.
+    func survey() throws(StorageError) -> (vote: ImportVote, systemKeys: V2SystemKeys) {
+        guard let log, let snapshot, log.node != 0 else {
+            throw .rejected("etcd's WAL names no member, so that etcd never started; empty the data directory")
+        }
+        var systemKeys = V2SystemKeys()
+        for (path, node) in snapshot.store?.nodes ?? [] where path.bytes.starts(with: "/0".utf8) {
+            systemKeys.add(node, at: path)
+        }
+        try addMembersOfDatabase(to: &systemKeys)
+        let committed = max(log.commit, snapshot.index, database?.applied ?? 0)
+        var voterSets = [systemKeys.voters]
+        var everyone = systemKeys.members
+        for offset in 0..<log.count {
+            let (index, effect) = try log.effect(of: offset)
+            if case .v2System(let commands) = effect { for command in commands { _ = systemKeys.apply(command, at: 0) } }
+            guard case .membership(let change) = effect else { continue }
+            for command in try commands(for: change, systemKeys) { _ = systemKeys.apply(command, at: 0) }
+            if index <= committed { (voterSets, everyone) = ([], []) }
+            voterSets.append(systemKeys.voters)
+            everyone += systemKeys.members
+        }
+        let members = systemKeys.members
+        var seen = Set<MemberID>()
+        let peers = (members + everyone).filter { seen.insert($0.id).inserted }.map {
+            ImportVote.Peer(id: $0.id.value, name: $0.name, peerURLs: $0.peerURLs)
+        }
+        let last = log.count > 0 ? log.position(of: log.count - 1) : logStart
+        guard max(last.index, last.term, committed, log.term) < UInt64(Int64.max) / 2 else {
+            throw .corrupted(file: "etcd's WAL", location: "its last entry", reason: "the index or term is out of range")
+        }
+        let summary = ImportVote.Log(
+            lastTerm: last.term, lastIndex: last.index, committed: committed, applied: database?.applied ?? 0, term: log.term,
+            voterSets: voterSets, peers: peers)
+        return (ImportVote(cluster: log.cluster, member: log.node, log: summary, memberIDs: members.map(\.id.value)), systemKeys)
+    }
+
+    /// Hashes the revision, the users and the roles. Passwords are left out, because their salts may differ between members.
+    private static func hash(revision: Int64, auth: V3AuthStore) -> UInt64 {
+        var records = ["\(revision) \(auth.isEnabled)"]
+        for user in auth.users { records += ["user \(user.name)"] + user.roles.map { "user \(user.name) \($0)" } }
+        for role in auth.roles {
+            records.append("role \(role.name)")
+            records += role.grants.map { "role \(role.name) \($0.kind) \($0.range.start) \($0.range.end)" }
+        }
+        return Set(records).reduce(0) { $0 &+ StateHash.sum(of: Array($1.utf8)) }
     }
 }

@@ -19,14 +19,7 @@ package struct HistorySummary: Sendable {
     /// The errors of unreadable files.
     package private(set) var problems: [String] = []
 
-    init(_ path: String, open: () throws(StorageError) -> HistoryDirectory) {
-        self.init(summarizing: path) { () throws(StorageError) in
-            let files = try open()
-            return (files, files.bases.map(\.mark.position), files.segments.count)
-        }
-    }
-
-    private init(
+    init(
         summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)
     ) {
         (self.path, shortages) = (path, HistoryShortage.read(in: path))

@@ -157,7 +157,7 @@ private struct Source {
         do throws(StorageError) {
             let view = try StoreView(path, timeline: timeline, scope: .changes(from: nil, to: nil), progress: progress)
             let end = view.lastIndex
-            (recorded, lastIndex) = (view.recorded, max(lastIndex, end))
+            (recorded, lastIndex) = (view.changes, max(lastIndex, end))
             windows = (recorded?.windows ?? []).filter { $0.start.index < min($0.end.index, end) }
                 .map { $0.start.index...min($0.end.index, end) }
             notices = view.notices.filter { $0 != view.uncommittedTail?.omissionNotice }

@@ -1,4 +1,3 @@
-import Codec
 import History
 import HistoryStore
 import Raft
@@ -6,7 +5,6 @@ import RaftLog
 import StateStore
 import StateTransfer
 import StorageFiles
-import V2Store
 
 /// Rebuilds the state database of a data directory from its history and the committed entries of its log, in a new directory.
 ///
@@ -41,8 +39,6 @@ package struct Replay: Sendable {
     package var indexBump: UInt64 = 0
 
     package init(to: Moment? = nil) { self.to = to }
-
-    package init(to index: UInt64) { self.init(to: .index(index)) }
 
     package func run(
         _ path: String, into new: String, progress: ProgressReport? = nil

@@ -7,7 +7,6 @@ import RaftLog
 import StateStore
 import StateTransfer
 import StorageFiles
-import V2Store
 
 /// The input of a replay: the log and the history of a data directory and, if readable, its state database.
 struct ReplaySource {

@@ -75,17 +75,12 @@ package struct Restore: Sendable {
             return try restore(backup, with: builder)
         }
         guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
-        let outcome: EtcdImport.Outcome
-        let owner: UInt64?
-        // The scope ends the import, and so frees its memory, before the restore begins.
-        do {
-            let etcd = try EtcdImport(source, skipsDigest: skipsDigest)
-            outcome = try etcd.write(to: backup)
-            owner = etcd.log?.node
-        }
+        // The import is not kept, so that its memory is free before the restore begins.
+        let outcome = try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
         let alarms = outcome.corruptMembers.map { "etcd has a CORRUPT alarm for member \(MemberID($0))" }
         // A snapshot does not record which member it is from.
-        guard skipsDigest || !outcome.corruptMembers.contains(where: { owner == nil || $0 == owner || $0 == 0 }) else {
+        guard skipsDigest || !outcome.corruptMembers.contains(where: { outcome.owner == nil || $0 == outcome.owner || $0 == 0 })
+        else {
             throw .rejected(
                 "\(alarms.joined(separator: "; ")), so \(source) may hold corrupt data. Restore an earlier snapshot, or the data "
                     + "directory of another member. If this copy is from a sound member, or is the last one, add --skip-hash-check"

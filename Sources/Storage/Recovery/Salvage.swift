@@ -1,4 +1,3 @@
-import Codec
 import HistoryStore
 import Raft
 import RaftLog

@@ -40,7 +40,7 @@ package final class StoreView {
     /// The prefixes of the v3 keys that the recorder left out (docs/recorder.md). Of an archive, this reads a base snapshot.
     package private(set) lazy var excludedPrefixes: [[UInt8]] = ExcludedPrefixes(value: exclusionState()?.value ?? []).all
     private let timeline: String?
-    private let unconfirmedTail: UncommittedTail?
+    private var unconfirmedTail: UncommittedTail?
     private let store: RecordedStore
     private let isDiverged: Bool
 
@@ -60,12 +60,10 @@ package final class StoreView {
         guard kind != .backup else {
             _ = try Backup.inspect(of: path)
             store = try RecordedStore(backup: path)
-            unconfirmedTail = nil
             return
         }
         if let archive {
             store = try RecordedStore(archive: archive.open(timeline: timeline).open(for: scope, progress: progress))
-            unconfirmedTail = nil
             return
         }
         if HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
@@ -74,9 +72,6 @@ package final class StoreView {
         unconfirmedTail = try? reader.get().unconfirmedTail
         store = try RecordedStore(directory, reader: reader, progress: progress)
     }
-
-    /// The entries with their outcomes, including committed ones that only the log has yet.
-    package var recorded: RecordedHistory { store.history }
 
     /// The entries at the end of a directory's log that the view omits.
     package var uncommittedTail: UncommittedTail? { store.uncommittedTail }
@@ -98,7 +93,8 @@ package final class StoreView {
 
     // MARK: History
 
-    package var changes: any ChangeSource { store.states.changes }
+    /// The entries with their outcomes, including committed ones that only the log has yet.
+    package var changes: RecordedHistory { store.history }
 
     /// The index of the newest state that the view has.
     package var lastIndex: UInt64 { store.lastIndex }
@@ -114,7 +110,7 @@ package final class StoreView {
             sequel = .unreadable(
                 "\(staleness). The last readable state is that of index \(lastIndex); name that index to read it")
         }
-        return try recorded.index(at: moment ?? .latest, in: space, followedBy: sequel, last: lastIndex)
+        return try changes.index(at: moment ?? .latest, in: space, followedBy: sequel, last: lastIndex)
     }
 
     /// Counts the selected changes between each two neighbours of `bounds`, which are indexes in ascending order and may repeat.
@@ -129,8 +125,8 @@ package final class StoreView {
             while index > bounds[offset + 1] { offset += 1 }
             if isRemoval { result[offset].removed += 1 } else { result[offset].written += 1 }
         }
-        try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-            try segment.visitChangeIndexes(of: keys, where: recorded.isVisible, after: start, upTo: end, add)
+        try changes.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+            try segment.visitChangeIndexes(of: keys, where: changes.isVisible, after: start, upTo: end, add)
             return true
         }
         return result
@@ -141,7 +137,7 @@ package final class StoreView {
         throws(HistoryError)
     {
         guard start < end else { return }
-        try recorded.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
+        try changes.visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             try segment.visitRemovedKeys(of: keys, after: start, upTo: end, body)
             return true
         }
@@ -160,12 +156,45 @@ package final class StoreView {
 
     /// Nil if the key does not exist at `index`.
     package func state(of key: [UInt8], in space: KeySpace, at index: UInt64) throws(HistoryError) -> KeyState? {
+        try firstState(of: KeySelection(space, KeyRange(key)), at: index, withValues: true)
+    }
+
+    private func firstState(of keys: KeySelection, at index: UInt64, withValues: Bool) throws(HistoryError) -> KeyState? {
         var found: KeyState?
-        try scan(KeySelection(space, KeyRange(key)), at: index) { _, state in
+        try scan(keys, at: index, withValues: withValues) { _, state in
             found = state
             return .stop
         }
         return found
+    }
+
+    /// Visits the contents of a v2 directory depth-first, in pre-order, with names in byte order. If `path` is a file, visits
+    /// only that file.
+    ///
+    /// - Parameter hidden: Includes nodes whose name begins with an underscore, and their descendants.
+    /// - Throws: `HistoryError`, or `StorageError.rejected` if `path` does not exist.
+    package func visitTree(_ path: [UInt8], at index: UInt64, recursive: Bool, hidden: Bool, _ body: ([UInt8], KeyState) -> Void)
+        throws
+    {
+        if !path.isEmpty {
+            guard let node = try state(of: path, in: .v2, at: index) else {
+                throw StorageError.rejected("\(SafeText.escaped(path)): key not found")
+            }
+            if !node.isDirectory { return body(path, node) }
+        }
+        let slash = UInt8(ascii: "/")
+        var order = PreOrder()
+        try scan(KeySelection(.v2, prefix: path + [slash]), at: index) { key, state in
+            let names = key[path.count...].split(separator: slash)
+            let firstHidden = hidden ? nil : names.firstIndex { $0.first == UInt8(ascii: "_") }
+            if let omitted = recursive ? firstHidden : 0, omitted < names.count - 1 {
+                // '0' follows '/' in ASCII.
+                return .skip(to: key[..<names[omitted].endIndex] + [UInt8(ascii: "0")])
+            }
+            if firstHidden == nil { order.add(key, state, body) }
+            return .next
+        }
+        order.flush(body)
     }
 
     /// Adds the selected keys that exist at `index` to `usage`, without v2's directories.
@@ -214,11 +243,34 @@ package final class StoreView {
 
     /// Whether any selected key exists at `index`.
     package func hasKeys(_ keys: KeySelection, at index: UInt64) throws(HistoryError) -> Bool {
-        var isFound = false
-        try scan(keys, at: index, withValues: false) { _, _ in
-            isFound = true
-            return .stop
+        try firstState(of: keys, at: index, withValues: false) != nil
+    }
+}
+
+/// Turns the byte order of paths into pre-order. They differ only after a directory `/a` that has a sibling such as `/a-b`, which
+/// sorts before `/a/c`; the nodes of both are then held back and sorted.
+private struct PreOrder {
+    private var lastDirectory: [UInt8]?
+    /// Nodes before this path are held back.
+    private var end: [UInt8] = []
+    private var held: [(order: [UInt16], path: [UInt8], node: KeyState)] = []
+
+    mutating func add(_ path: [UInt8], _ node: KeyState, _ body: ([UInt8], KeyState) -> Void) {
+        let slash = UInt8(ascii: "/")
+        if let last = lastDirectory, path.count > last.count, path[last.count] < slash, path.starts(with: last) {
+            end = last + [slash + 1]
         }
-        return isFound
+        lastDirectory = nil
+        guard path.compareBytes(to: end) >= 0 else {
+            return held.append((path.map { $0 == slash ? 0 : UInt16($0) + 1 }, path, node))
+        }
+        flush(body)
+        body(path, node)
+        if node.isDirectory { lastDirectory = path }
+    }
+
+    mutating func flush(_ body: ([UInt8], KeyState) -> Void) {
+        for item in held.sorted(by: { $0.order.lexicographicallyPrecedes($1.order) }) { body(item.path, item.node) }
+        held = []
     }
 }

@@ -168,7 +168,7 @@ extension StoreView {
     }
 }
 
-extension ChangeSource {
+extension RecordedHistory {
     func changes(of selection: KeySelection, after start: UInt64, upTo end: UInt64) throws -> [KeyChange] {
         var found: [KeyChange] = []
         try visitChanges(of: selection, after: start, upTo: end) {

@@ -15,7 +15,7 @@ struct TimelineQueries {
     /// The changes of the selection in equal intervals of time over the window, and the times that label the axis.
     func timeline() throws(HistoryError) -> JSONValue {
         let (start, end) = (scope.window.lowerBound, scope.window.upperBound)
-        var axis = TimeAxis(scope.view.recorded)
+        var axis = TimeAxis(scope.view.changes)
         let bounds = try axis.divide(scope.window, into: Self.bars)
         let buckets: [JSONValue] = try scope.view.activity(of: scope.keys, between: bounds.map(\.index)).map {
             ["start": $0.start, "end": $0.end, "written": $0.written, "removed": $0.removed]

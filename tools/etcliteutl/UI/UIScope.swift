@@ -79,7 +79,7 @@ struct UIScope {
         hiddenPrefixes = noisy.filter { !name.starts(with: $0) }
     }
 
-    var changes: any ChangeSource { view.changes }
+    var changes: RecordedHistory { view.changes }
 
     var keys: KeySelection {
         if let layout, namespace != nil { return layout.allKeys }
@@ -114,8 +114,8 @@ struct UIScope {
     /// `body` must not read states, which are derived from the changes.
     func narrowingChanges(_ body: (UIScope) throws -> JSONValue) rethrows -> JSONValue {
         let isMember = namespace.flatMap { layout?.membership(inNamespace: $0) }
-        if layout != nil { view.recorded.isVisible = { !hides($0) && (isMember?($0) ?? true) } }
-        defer { view.recorded.isVisible = nil }
+        if layout != nil { view.changes.isVisible = { !hides($0) && (isMember?($0) ?? true) } }
+        defer { view.changes.isVisible = nil }
         return try body(self)
     }
 

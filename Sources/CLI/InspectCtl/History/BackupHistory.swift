@@ -1,5 +1,4 @@
 import History
-import MVCC
 import Recovery
 
 /// A backup as a history of one entry, which turns the backup's keys into the cluster's present ones.
@@ -32,12 +31,12 @@ final class BackupHistory: HistorySource {
     func require(after start: UInt64, upTo end: UInt64) throws { try allWindows().require(after: start, upTo: end) }
 
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) -> Bool
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: (KeyChange) -> Bool
     ) async throws {
         var remaining: KeySelection? = keys
         while let selection = remaining {
             let page = try await differences(of: selection, after: start, upTo: end, pageSize: pageSize)
-            remaining = body(page.differences.map(\.last)) ? page.next.map(keys.resuming) : nil
+            remaining = page.differences.map(\.last).allSatisfy(body) ? page.next.map(keys.resuming) : nil
         }
     }
 

@@ -123,11 +123,11 @@ final class FileHistory: HistorySource {
             "\(path) has no history: it is turned off, or no server has recorded any yet. Check --history-retention")
     }
 
-    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) -> Bool)
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: (KeyChange) -> Bool)
         throws
     {
         guard start < end else { return }
-        try view().changes.visitChanges(of: keys, after: start, upTo: end) { body([$0]) }
+        try view().changes.visitChanges(of: keys, after: start, upTo: end, body)
     }
 
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws -> DifferencePage {

@@ -38,13 +38,12 @@ struct ForgetCommand {
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         guard let moment = try invocation.moment("before"), invocation.arguments.isEmpty else {
-            throw CommandError(
-                v3: "forget applies to all keys, and needs --before, such as --before now", status: CommandError.badUsage)
+            throw CommandError(usage: "forget applies to all keys, and needs --before, such as --before now")
         }
         let limit = Duration.nanoseconds(invocation.flags.duration("wait"))
         var client = try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
         client.memberTimeout = min(max(limit, responseTimes.lowerBound), responseTimes.upperBound, client.queryTimeout)
-        let (first, endpoint): (Inspect.ForgetReport, _) = try await client.callAny(Inspect.forgetPath, Inspect.Request())
+        let (first, endpoint): (Inspect.ForgetReport, _) = try await client.callAny(Inspect.forgetPath)
         let history = try await HistoryClient(client, space: invocation.keySpace, console: invocation.console)
         guard !history.isInFuture(moment) else {
             throw CommandError(v3: "--before is in the future; check its date and time zone")

@@ -4,7 +4,6 @@ import History
 import InspectProto
 import MVCC
 import OperatorText
-import Presentation
 
 /// Reads the history of one key store from a live cluster.
 ///
@@ -60,7 +59,7 @@ final class HistoryClient: HistorySource {
     /// Advances `now` to the present.
     func refresh() async throws {
         let sentAt = Self.systemTime
-        let (status, endpoint): (Inspect.Status, _) = try await connection.callAny(statusPath, Inspect.Request())
+        let (status, endpoint): (Inspect.Status, _) = try await connection.callAny(statusPath)
         let time = Int128(status.origin.time)
         let certainDifference = time - min(max(time, sentAt), Self.systemTime)
         clockDifference = abs(certainDifference) > Self.maxClockDifference ? time - sentAt : 0
@@ -217,7 +216,7 @@ final class HistoryClient: HistorySource {
 
     func visitChanges(
         of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?,
-        _ body: ([KeyChange]) -> Bool
+        _ body: (KeyChange) -> Bool
     ) async throws {
         try await require(after: start, upTo: end)
         var request = Inspect.Request(keys)
@@ -234,7 +233,7 @@ final class HistoryClient: HistorySource {
                 }
                 guard (page.after, page.skip) > (after, skip) else { throw Self.invalidResponse(member) }
                 (after, skip, isFiltered) = (page.after, page.skip, isFiltered || page.isFiltered)
-                guard body(page.changes.map { $0.change(in: space) }) else { return }
+                guard page.changes.allSatisfy({ body($0.change(in: space)) }) else { return }
             }
         }
     }

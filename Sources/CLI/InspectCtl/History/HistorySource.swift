@@ -24,9 +24,9 @@ protocol HistorySource: AnyObject {
     func require(after start: UInt64, upTo end: UInt64) async throws
     /// Throws if a query for all that is retained would mislead, because the history is turned off or unreadable.
     func requireUsableHistory(hasFoundChanges: Bool) throws
-    /// Passes the changes of the entries after `start` and up to `end` to `body`, page by page, until it returns false.
+    /// Passes the changes of the entries after `start` and up to `end` to `body`, until it returns false.
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: ([KeyChange]) -> Bool
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: (KeyChange) -> Bool
     ) async throws
     /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
     /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
@@ -67,10 +67,11 @@ extension HistorySource {
         }
     }
 
-    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([KeyChange]) -> Bool)
-        async throws
-    {
-        try await visitChanges(of: keys, after: start, upTo: end, pageSize: nil, body)
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Void) async throws {
+        try await visitChanges(of: keys, after: start, upTo: end, pageSize: nil) {
+            body($0)
+            return true
+        }
     }
 
     /// Passes all pages of `differences` to `body`.
@@ -98,7 +99,7 @@ extension V3.Invocation {
     func fileSource() throws -> FileSource? {
         guard flags.given.contains("source") else {
             guard flags.given.contains("timeline") else { return nil }
-            throw CommandError(v3: "--timeline selects within an archive; name one with --source", status: CommandError.badUsage)
+            throw CommandError(usage: "--timeline selects within an archive; name one with --source")
         }
         return FileSource(
             flags.string("source"), timeline: flags.given.contains("timeline") ? flags.string("timeline") : nil,
@@ -109,8 +110,7 @@ extension V3.Invocation {
     func fileHistory(scope: StoreView.Scope) throws -> FileHistory? {
         guard let source = try fileSource() else { return nil }
         guard keySpace == .v3 else {
-            throw CommandError(
-                v3: "revert --source is for v3 keys; read v2 keys with `etcliteutl get`", status: CommandError.badUsage)
+            throw CommandError(usage: "revert --source is for v3 keys; read v2 keys with `etcliteutl get`")
         }
         return try FileHistory(source.open(scope), of: source, space: .v3)
     }

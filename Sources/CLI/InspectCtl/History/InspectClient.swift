@@ -3,7 +3,6 @@ import FoundationEssentials
 import HTTPTransport
 import InspectProto
 import OperatorText
-import Presentation
 
 /// Calls the routes below `/etclite/inspect/` on one member at a time.
 struct InspectClient: Sendable {
@@ -94,7 +93,7 @@ struct InspectClient: Sendable {
     }
 
     /// Calls the given endpoints in order, until one responds.
-    func callAny<Response: Decodable>(_ path: String, _ request: Inspect.Request) async throws(CommandError)
+    func callAny<Response: Decodable>(_ path: String, _ request: Inspect.Request = .init()) async throws(CommandError)
         -> (response: Response, endpoint: V3.Endpoint)
     {
         var problems: [String] = []

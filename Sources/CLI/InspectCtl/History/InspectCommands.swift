@@ -2,9 +2,11 @@ import Ctl
 import FoundationEssentials
 import GoCompat
 import History
+import InspectProto
 import Presentation
 
 /// The commands that etcdctl does not have. They serve both key stores, so they do not depend on ETCDCTL_API.
+/// See "Who changed what" in docs/history.md.
 package enum InspectCommands {
     package static let commands = [
         history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top, status,
@@ -36,7 +38,7 @@ package enum InspectCommands {
             Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
             Flag("by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"),
             Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"),
-        ] + storeFlags, action: .v3(HistoryCommands.history))
+        ] + storeFlags, action: .v3(printHistory))
 
     private static let diff = Command(
         name: "diff", usage: "Shows the keys that differ between two moments", argumentsUsage: "[options] [prefix] --from <when>",
@@ -49,7 +51,7 @@ package enum InspectCommands {
             Flag("from", kind: .string(), usage: "the earlier moment (required)"),
             Flag("to", kind: .string(), usage: "the later moment, instead of the present"),
             Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"),
-        ] + storeFlags, action: .v3(HistoryCommands.diff))
+        ] + storeFlags, action: .v3(printDifferences))
 
     private static let usage = Command(
         name: "du", usage: "Shows the keys and bytes below a prefix, largest group first", argumentsUsage: "[options] [prefix]",
@@ -62,7 +64,7 @@ package enum InspectCommands {
             Flag("at", kind: .string(), usage: "with --source, count the keys as they were at <when>"),
             Flag("depth", kind: .number(default: 1), usage: "the number of path components after the prefix that name a group"),
             Flag("prefix", kind: .bool, usage: "count the keys with this prefix (the default)"),
-        ] + storeFlags, action: .v3(HistoryCommands.usage))
+        ] + storeFlags, action: .v3(printUsage))
 
     private static let top = Command(
         name: "top", usage: "Shows the busiest prefixes and clients", argumentsUsage: "[options]",
@@ -77,7 +79,84 @@ package enum InspectCommands {
     private static let status = Command(
         name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
         flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), consistency],
-        action: .v3(HistoryCommands.status))
+        action: .v3(printStatus))
+
+    @Sendable private static func printHistory(_ invocation: V3.Invocation) async throws {
+        guard !invocation.arguments.isEmpty, invocation.flags.int("limit") >= 0 else {
+            throw CommandError(usage: "history needs a key, and a --limit that is not negative")
+        }
+        let flags = invocation.flags
+        let filter: ChangeFilter
+        do {
+            filter = try ChangeFilter(actions: flags.list("action"), users: flags.list("by"), excluded: flags.list("exclude"))
+        } catch {
+            throw CommandError(usage: "--action: \(error)")
+        }
+        try await query(invocation, isPrefix: flags.bool("prefix")).printHistory(
+            since: invocation.moment("since"), until: invocation.moment("until"), filter: filter,
+            limit: Int(clamping: flags.int("limit")), isBrief: flags.bool("brief"))
+    }
+
+    @Sendable private static func printDifferences(_ invocation: V3.Invocation) async throws {
+        guard let from = try invocation.moment("from") else {
+            throw CommandError(usage: "diff needs --from, such as --from '10m ago'")
+        }
+        try await query(invocation).printDifferences(from: from, to: invocation.moment("to"))
+    }
+
+    @Sendable private static func printUsage(_ invocation: V3.Invocation) async throws {
+        try await query(invocation).printUsage(at: invocation.moment("at"), depth: invocation.positive("depth"))
+    }
+
+    private static func query(_ invocation: V3.Invocation, isPrefix: Bool = true) throws -> KeyQuery {
+        guard invocation.arguments.count <= 1 else {
+            throw CommandError(usage: "expected one key or prefix; quote a moment such as '10m ago'")
+        }
+        guard !invocation.flags.bool("v2") || !invocation.flags.bool("v3") else {
+            throw CommandError(usage: "give either --v2 or --v3")
+        }
+        return try KeyQuery(
+            KeyArgument(invocation.arguments.first ?? "", isPrefix: isPrefix),
+            in: invocation.fileSource().map { .files($0) } ?? .cluster(invocation), isJSON: invocation.printsJSON(),
+            line: invocation.console.line, errorLine: invocation.console.errorLine)
+    }
+
+    private static func warnings(_ status: Inspect.Status) -> [String] {
+        var warnings: [String] = []
+        if status.isLimitedBySize {
+            warnings.append("the size limit of \(status.allowedBytes) bytes, not the retention, bounds the history")
+        }
+        if status.bytesNeededForBase > 0 {
+            warnings.append("no base snapshot fits, which needs a size limit of \(status.bytesNeededForBase) bytes")
+        }
+        return warnings.map { $0 + "; raise --history-max-bytes, or free disk space if the flag is higher already" }
+    }
+
+    @Sendable private static func printStatus(_ invocation: V3.Invocation) async throws {
+        let isJSON = try invocation.printsJSON()
+        let client = try await HistoryClient(invocation, space: invocation.keySpace)
+        await client.askAllMembers()
+        client.printProblems()
+        guard isJSON else {
+            invocation.console.line("current: \(client.now.text)\nhistory: \(client.windows.text)")
+            for member in client.members {
+                let windows = member.status.isRecording ? member.windows.text : "turned off"
+                invocation.console.line(
+                    "  member \(GoFormat.hex(member.status.origin.member)) at \(member.endpoint.text): \(windows)")
+                for warning in warnings(member.status) { invocation.console.line("    " + warning) }
+            }
+            return
+        }
+        let members: [JSONValue] = client.members.map { member in
+            [
+                "id": GoFormat.hex(member.status.origin.member), "endpoint": member.endpoint.text,
+                "recording": member.status.isRecording, "windows": member.windows, "allowedBytes": member.status.allowedBytes,
+                "limitedBySize": member.status.isLimitedBySize, "baseNeededBytes": member.status.bytesNeededForBase,
+            ]
+        }
+        let json: JSONValue = ["current": client.now, "windows": client.windows, "members": members]
+        invocation.console.line(json.line)
+    }
 }
 
 extension V3.Invocation {
@@ -95,12 +174,12 @@ extension V3.Invocation {
     func moment(_ name: String) throws(CommandError) -> Moment? {
         guard flags.given.contains(name) else { return nil }
         do { return try Moment(parsing: flags.string(name), now: Int64(Date().timeIntervalSince1970 * 1e9)) } catch {
-            throw CommandError(v3: "--\(name): \(error)", status: CommandError.badUsage)
+            throw CommandError(usage: "--\(name): \(error)")
         }
     }
 
     func positive(_ name: String) throws(CommandError) -> Int {
-        guard flags.int(name) > 0 else { throw CommandError(v3: "--\(name) must be at least 1", status: CommandError.badUsage) }
+        guard flags.int(name) > 0 else { throw CommandError(usage: "--\(name) must be at least 1") }
         return Int(clamping: flags.int(name))
     }
 }

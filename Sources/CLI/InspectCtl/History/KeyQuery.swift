@@ -46,11 +46,9 @@ package struct KeyQuery {
         for (start, end) in ranges where start < end && count < limit {
             let pageSize = filter.isEmpty ? limit - count : Int.max
             try await history.visitChanges(of: name.keys(in: history.space), after: start, upTo: end, pageSize: pageSize) {
-                changes in
-                for change in changes where count < limit && filter.includes(change) {
-                    line(change.output(isJSON: isJSON, isBrief: isBrief))
-                    count += 1
-                }
+                guard filter.includes($0) else { return true }
+                line($0.output(isJSON: isJSON, isBrief: isBrief))
+                count += 1
                 return count < limit
             }
         }
@@ -117,8 +115,7 @@ package struct KeyQuery {
             }
         case .cluster(let invocation):
             guard moment == nil else {
-                throw CommandError(
-                    v3: "a cluster counts only its present keys; for --at, add --source", status: CommandError.badUsage)
+                throw CommandError(usage: "a cluster counts only its present keys; for --at, add --source")
             }
             let keys = name.keys(in: invocation.keySpace)
             let client = try await InspectClient(invocation, usesToken: keys.space == .v3)

@@ -20,10 +20,6 @@ struct TargetCluster {
 
     init(_ connection: InspectClient) { self.connection = connection }
 
-    func makeWriter(restoresExpired: Bool = false) -> V3RevertWriter {
-        V3RevertWriter(client, timeout: connection.queryTimeout, restoresExpired: restoresExpired)
-    }
-
     /// An empty transaction is linearizable, and needs no permission.
     func status() async throws -> (clusterID: UInt64, revision: Int64) {
         let header = try await client.call(.transaction).header

@@ -10,7 +10,7 @@ enum TopCommand {
         let (limit, isJSON) = (try invocation.positive("limit"), try invocation.printsJSON())
         let milliseconds = Int(invocation.flags.duration("duration") / 1_000_000)
         guard (1...Inspect.maxSampleMilliseconds).contains(milliseconds), invocation.arguments.isEmpty else {
-            throw CommandError(v3: "top takes no argument, and a --duration from 1ms to 10m", status: CommandError.badUsage)
+            throw CommandError(usage: "top takes no argument, and a --duration from 1ms to 10m")
         }
         let samples = try await sample(invocation, milliseconds: milliseconds)
         func busiest(_ rows: [Inspect.Traffic.Row]) -> TrafficTable {

@@ -22,8 +22,7 @@ enum DeletedCommand {
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         guard invocation.arguments.isEmpty else {
-            throw CommandError(
-                v3: "kube deleted takes no argument; select with --since, -n and -l", status: CommandError.badUsage)
+            throw CommandError(usage: "kube deleted takes no argument; select with --since, -n and -l")
         }
         let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
         let reader = try await DeletionReader(invocation)

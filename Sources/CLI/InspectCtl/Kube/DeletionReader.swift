@@ -27,9 +27,7 @@ final class DeletionReader {
         let flags = invocation.flags
         if flags.given.contains("selector") {
             guard let labels = LabelSelector(flags.string("selector")) else {
-                throw CommandError(
-                    v3: "--selector is malformed; write it as for kubectl, such as app=web,tier!=db",
-                    status: CommandError.badUsage)
+                throw CommandError(usage: "--selector is malformed; write it as for kubectl, such as app=web,tier!=db")
             }
             selection.labels = labels
         }
@@ -103,11 +101,8 @@ final class DeletionReader {
     {
         for window in windows where max(window.start.index, start) < min(window.end.index, end) {
             for keys in selections {
-                try await history.visitChanges(of: keys, after: max(window.start.index, start), upTo: min(window.end.index, end))
-                { changes in
-                    changes.forEach(body)
-                    return true
-                }
+                try await history.visitChanges(
+                    of: keys, after: max(window.start.index, start), upTo: min(window.end.index, end), body)
             }
         }
     }

@@ -112,9 +112,7 @@ enum ObjectCommands {
         guard let window = await history.allWindows().last, window.end.index == history.now.index else { return nil }
         var last: KeyChange?
         try await history.visitChanges(of: KeySelection(.v3, KeyRange(key)), after: window.start.index, upTo: window.end.index) {
-            changes in
-            last = changes.last { $0.after == nil } ?? last
-            return true
+            if $0.after == nil { last = $0 }
         }
         console.errorLine(
             last.map { "It was deleted at index \($0.index) (\($0.timeText)). This is its last state." }
@@ -143,10 +141,9 @@ enum ObjectCommands {
         var count = 0
         for window in windows where window.end.index > start && window.start.index < end {
             try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index))
-            { changes in
-                for change in changes { console.line(isJSON ? change.objectJSON(options).line : change.objectText(options)) }
-                count += changes.count
-                return true
+            { change in
+                console.line(isJSON ? change.objectJSON(options).line : change.objectText(options))
+                count += 1
             }
         }
         if since != nil, isExact {

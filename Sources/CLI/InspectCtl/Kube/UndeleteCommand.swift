@@ -2,7 +2,6 @@ import Ctl
 import FoundationEssentials
 import GoCompat
 import History
-import InspectProto
 import Kubernetes
 import Presentation
 
@@ -65,8 +64,8 @@ final class UndeleteCommand {
         let flags = invocation.flags
         guard invocation.arguments.isEmpty ? flags.given.contains("since") : !flags.given.contains("selector") else {
             throw CommandError(
-                v3: "give --since, with -n or -l to narrow it, or name an object, such as `deployment web -n shop`. "
-                    + "`etclitectl kube deleted` lists the choices", status: CommandError.badUsage)
+                usage: "give --since, with -n or -l to narrow it, or name an object, such as `deployment web -n shop`. "
+                    + "`etclitectl kube deleted` lists the choices")
         }
         self.invocation = invocation
         isJSON = try invocation.printsJSON()
@@ -319,12 +318,7 @@ extension RevertPlan {
 
     fileprivate func changes() async throws -> [KeyChange] {
         var changes: [KeyChange] = []
-        try await visitPages(in: .v3) { page in
-            for var difference in page.undone {
-                difference.last.before = difference.before
-                changes.append(difference.last)
-            }
-        }
+        try await visitPages(in: .v3) { changes += $0.undone.map(\.last) }
         return changes
     }
 }

@@ -1,6 +1,4 @@
-import Ctl
 import FoundationEssentials
-import GoCompat
 import History
 import Kubernetes
 import OperatorText

@@ -49,7 +49,7 @@ final class UndeleteRun {
         self.options = options
         self.console = console
         prefix = log.prefix
-        writer = cluster.makeWriter()
+        writer = V3RevertWriter(cluster)
         plan = UndeletePlan(accident, options: options)
         workloads = WorkloadCheck(accident, plan)
         state.ownRevisions = log.restoringRevisions

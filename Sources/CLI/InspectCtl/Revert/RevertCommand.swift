@@ -1,7 +1,6 @@
 import Ctl
 import GoCompat
 import History
-import InspectProto
 import MVCC
 import OperatorText
 import Presentation
@@ -50,12 +49,12 @@ final class RevertCommand {
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         let command = try await RevertCommand(invocation)
-        let connection = command.pass.cluster.connection
+        let cluster = command.pass.cluster
+        let connection = cluster.connection
         switch command.history.space {
         case .v3:
-            let cluster = command.pass.cluster
             try await command.requireMatch { try await !cluster.page(of: $0, limit: 1, withValues: false).found.isEmpty }
-            try await command.run { cluster.makeWriter(restoresExpired: command.pass.options.restoresExpired) }
+            try await command.run { V3RevertWriter(cluster, restoresExpired: command.pass.options.restoresExpired) }
         case .v2:
             let options = try GlobalOptions(
                 FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
@@ -68,19 +67,82 @@ final class RevertCommand {
         }
     }
 
+    /// Resolves the command line against the history and the cluster.
     private init(_ invocation: V3.Invocation) async throws {
-        let setup = try await RevertSetup(invocation)
-        (self.invocation, to, until, plan) = (invocation, setup.to, setup.until, setup.plan)
+        let flags = invocation.flags
+        guard flags.arguments.count == 1, !(flags.bool("exact") && flags.bool("prefix")) else {
+            throw CommandError(usage: "revert takes one prefix, or one key with --exact")
+        }
+        let keys = KeyArgument(flags.arguments[0], isPrefix: !flags.bool("exact")).keys(in: invocation.keySpace)
+        let (to, until) = (try invocation.moment("to"), try invocation.moment("until"))
+        let forceUntil = try invocation.moment("force-until")
+        let files = try invocation.fileHistory(scope: .changes(from: to ?? .latest, to: nil))
+        let backup = files?.isBackup == true ? files : nil
+        guard let to = try backup.map({ Moment.index(try $0.position(at: to ?? .latest).index) }) ?? to else {
+            throw CommandError(usage: "revert needs --to, such as --to '10m ago'")
+        }
+        let cluster = TargetCluster(try await InspectClient(invocation, usesToken: keys.space == .v3))
+        let (history, present): (any HistorySource, PresentStates?)
+        if let files {
+            try await files.requireSameCluster(as: cluster, flags: flags)
+            present = try await PresentStates(cluster)
+            history = if files.isBackup { try await BackupHistory(files, cluster) } else { files }
+        } else {
+            present = nil
+            history = try await HistoryClient(cluster.connection, space: keys.space, console: invocation.console)
+        }
+        let plan = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
+        let (start, end): (HistoryPosition, HistoryPosition)
+        if let plan {
+            (start, end) = (plan.header.to, plan.header.until)
+        } else {
+            for (flag, moment) in [("to", to), ("until", until), ("force-until", forceUntil)]
+            where moment.map(history.isInFuture) == true {
+                throw CommandError(v3: "--\(flag) is in the future; check its date and time zone")
+            }
+            start = try await history.position(at: to)
+            end = if let until { try await history.position(at: until) } else { history.now }
+            guard start.index <= end.index else {
+                throw CommandError(v3: "--until is \(end.text), before --to at \(start.text); name a later --until")
+            }
+            // The cluster itself shows what changed after --until, so files may have a gap there.
+            try await history.require(after: start.index, upTo: files == nil ? history.now.index : end.index)
+        }
+        let source = RevertSource(history: history, keys: keys, to: start.index, until: end.index, present: present)
+        if let plan, plan.header.subject != source.subject || to != .index(start.index) || until != .index(end.index) {
+            throw CommandError(
+                v3: "\(plan.path) is for another cluster, prefix, --source, --to or --until; run the command as it was printed")
+        }
+        (self.invocation, self.to, self.until, self.plan) = (invocation, start, end, plan)
         var warnings: Set<String> = []
         pass = RevertPass(
-            source: setup.source, options: setup.options, cluster: TargetCluster(setup.connection),
-            kubernetesPrefix: invocation.flags.string("etcd-prefix")
+            source: source, options: try await Self.options(flags, forceUntil: forceUntil, source), cluster: cluster,
+            kubernetesPrefix: flags.string("etcd-prefix")
         ) { if warnings.insert($0).inserted { invocation.console.errorLine("Warning: " + $0) } }
-        if let present = setup.source.present, !setup.source.isBackup, present.revision != history.now.revision {
+        if let present, !source.isBackup, present.revision != history.now.revision {
             console.errorLine(
                 "The source ends at \(history.now.text), and the cluster is at revision \(present.revision). "
                     + "Changes that the source lacks are not undone.")
         }
+    }
+
+    private static func options(_ flags: ParsedFlags, forceUntil: Moment?, _ source: RevertSource) async throws
+        -> RevertPlanner.Options
+    {
+        var options = RevertPlanner.Options(
+            lastOverwritableIndex: flags.bool("force") ? source.history.now.index : source.until,
+            isDeletedOnly: flags.bool("deleted-only"), restoresExpired: flags.bool("restore-expired"),
+            changesLocks: flags.bool("force") || forceUntil != nil)
+        switch (forceUntil, source.present) {
+        case (nil, let present): options.lastOverwritableRevision = flags.bool("force") ? present?.revision ?? 0 : 0
+        case (.revision(let revision)?, let present?): options.lastOverwritableRevision = min(revision, present.revision)
+        case (_?, _?):
+            throw CommandError(usage: "with --source, give --force-until as a revision of the cluster, such as @567")
+        // The history may have lost the index since the plan was saved.
+        case (.index(let index)?, nil) where index <= source.history.now.index: options.lastOverwritableIndex = index
+        case (let moment?, nil): options.lastOverwritableIndex = try await source.history.position(at: moment).index
+        }
+        return options
     }
 
     /// Rejects a misspelt prefix, for which "nothing to write" would read as "nothing was lost".
@@ -109,7 +171,9 @@ final class RevertCommand {
                 await releasePlan(after: preview)
                 return try requireComplete(preview)
             }
-            if !flags.bool("yes") { try confirm() }
+            guard flags.bool("yes") || console.confirms("Revert?") else {
+                throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
+            }
         }
         let saved = if let plan { plan } else { try await RevertPlan.save(pass.source, to: to, until: until) }
         plan = saved
@@ -136,14 +200,14 @@ final class RevertCommand {
     }
 
     private func printUndoCommands(for revisions: [Int64]) async {
-        guard let history = pass.source.liveHistory else {
+        guard pass.source.liveHistory != nil else {
             if let first = revisions.first, let last = revisions.last {
                 console.line(
                     first == last ? "It wrote revision \(first)." : "Its writes lie in the revisions \(first) to \(last).")
             }
             return
         }
-        guard let ranges = try? await UndoRanges.find(revisions, of: pass.source.keys, in: history) else {
+        guard let ranges = try? await pass.source.undoRanges(of: revisions) else {
             return console.line("The history does not show all of its writes, so there is no command for undoing it.")
         }
         if ranges.count > 1 { console.line("Other clients wrote in between, so undoing it takes \(ranges.count) commands.") }
@@ -197,12 +261,6 @@ final class RevertCommand {
         defer { console.line(#"],"counts":\#(report.json.line),"filtered":\#(history.isFiltered),"finished":\#(isFinished)}"#) }
         try await body(report)
         isFinished = true
-    }
-
-    private func confirm() throws(CommandError) {
-        guard console.confirms("Revert?") else {
-            throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
-        }
     }
 
     private func requireComplete(_ report: RevertReport) throws(CommandError) {

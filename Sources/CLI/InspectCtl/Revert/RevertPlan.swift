@@ -70,7 +70,7 @@ final class RevertPlan {
     static func save(_ source: RevertSource, to: HistoryPosition, until: HistoryPosition) async throws -> RevertPlan {
         let lost = try await source.lostDirectories()
         let header = Header(
-            subject: Subject(source), to: to, until: until,
+            subject: source.subject, to: to, until: until,
             index: source.history.now.index,
             expirations: Dictionary(uniqueKeysWithValues: lost.expirations.map { (Data($0), $1) }),
             hasAllDirectories: lost.isComplete)
@@ -131,14 +131,5 @@ final class RevertPlan {
 
     private static func invalid(_ path: String) -> CommandError {
         CommandError(v3: "\(path) is not a complete plan of this user; omit --plan to read the history instead")
-    }
-}
-
-extension RevertPlan.Subject {
-    init(_ source: RevertSource) {
-        self.init(
-            cluster: source.present?.clusterID ?? source.liveHistory?.members.first?.status.origin.cluster ?? 0,
-            api: source.keys.space.rawValue, key: Data(source.keys.range.start), rangeEnd: Data(source.keys.range.rangeEnd),
-            isFromFiles: source.present != nil)
     }
 }

@@ -1,4 +1,5 @@
 import Ctl
+import FoundationEssentials
 import History
 import InspectProto
 import MVCC
@@ -26,6 +27,13 @@ struct RevertSource {
     var isBackup: Bool { history is BackupHistory }
     /// The cluster's TTL clock in nanoseconds. Only v2 needs it, which is never read from files.
     var ttlNow: Int64 { liveHistory?.ttlNow ?? 0 }
+
+    var subject: RevertPlan.Subject {
+        RevertPlan.Subject(
+            cluster: present?.clusterID ?? liveHistory?.members.first?.status.origin.cluster ?? 0,
+            api: keys.space.rawValue, key: Data(keys.range.start), rangeEnd: Data(keys.range.rangeEnd),
+            isFromFiles: present != nil)
+    }
 
     /// Whether the history has a change of a selected key, at any moment.
     func hasAnyChange() async throws -> Bool {
@@ -97,10 +105,7 @@ struct RevertSource {
         guard later.after == nil, let before = undone.before, let after = undone.after, before.isDirectory != after.isDirectory
         else { return later }
         let key = KeySelection(keys.space, KeyRange(later.key))
-        try await history.visitChanges(of: key, after: max(later.index, 1) - 1, upTo: later.index) { changes in
-            later = changes.last ?? later
-            return true
-        }
+        try await history.visitChanges(of: key, after: max(later.index, 1) - 1, upTo: later.index) { later = $0 }
         return later
     }
 
@@ -121,5 +126,26 @@ struct RevertSource {
         }
         if history.isFiltered { lost.isComplete = false }
         return lost
+    }
+
+    /// The ranges of log indexes in which a revert, and no other client, changed the selected keys.
+    ///
+    /// - Parameter revisions: The v3 revisions or v2 indexes of the revert's writes, in order.
+    func undoRanges(of revisions: [Int64]) async throws -> [(to: UInt64, until: UInt64)] {
+        guard let first = revisions.first, let last = revisions.last else { return [] }
+        try await history.refresh()
+        let start = max(try await history.position(at: .revision(first)).index, 1) - 1
+        let end = try await history.position(at: .revision(last)).index
+        try await history.require(after: start, upTo: end)
+        if last &- first == revisions.count - 1 { return [(start, end)] }
+        let own = Set(revisions)
+        var ranges: [(to: UInt64, until: UInt64)] = []
+        var followsOwn = false
+        try await history.visitChanges(of: keys, after: start, upTo: end) { change in
+            let isOwn = own.contains(change.revision)
+            if isOwn { ranges.append((followsOwn ? ranges.removeLast().to : max(change.index, 1) - 1, change.index)) }
+            followsOwn = isOwn
+        }
+        return ranges
     }
 }

@@ -17,8 +17,8 @@ struct V3RevertWriter: RevertWriter {
     private var knownLeases: [Int64: Bool] = [:]
     private(set) var revisions: [Int64] = []
 
-    init(_ client: V3.Client, timeout: Duration, restoresExpired: Bool) {
-        (self.client, self.timeout, self.restoresExpired) = (client, timeout, restoresExpired)
+    init(_ cluster: TargetCluster, restoresExpired: Bool = false) {
+        (client, timeout, self.restoresExpired) = (cluster.client, cluster.connection.queryTimeout, restoresExpired)
     }
 
     mutating func liveLeases(among leases: Set<Int64>) async throws -> Set<Int64> {
@@ -114,18 +114,14 @@ struct V3RevertWriter: RevertWriter {
             var (compare, write, read) = (Etcdserverpb_Compare(), Etcdserverpb_RequestOp(), Etcdserverpb_RequestOp())
             (compare.key, compare.target, compare.modRevision) = (key, .mod, expectedRevision(step))
             if let target = step.target {
-                write.requestPut = .with {
-                    $0.key = key
-                    $0.value = Data(target.value)
-                    $0.lease = target.lease
-                }
+                write.requestPut.key = key
+                write.requestPut.value = Data(target.value)
+                write.requestPut.lease = target.lease
             } else {
-                write.requestDeleteRange = .with { $0.key = key }
+                write.requestDeleteRange.key = key
             }
-            read.requestRange = .with {
-                $0.key = key
-                $0.keysOnly = true
-            }
+            read.requestRange.key = key
+            read.requestRange.keysOnly = true
             request.compare.append(compare)
             request.success.append(write)
             request.failure.append(read)

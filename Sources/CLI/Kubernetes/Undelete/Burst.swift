@@ -43,11 +43,3 @@ package struct Burst: Sendable {
         return bursts
     }
 }
-
-extension [Deletion] {
-    /// The flags with which `kube undelete` selects these deletions, and all between them.
-    package var arguments: [String] {
-        let indexes = map(\.root.change.index)
-        return ["--since", "\(Swift.max(indexes.min() ?? 0, 1) - 1)", "--until", "\(indexes.max() ?? 0)"]
-    }
-}

@@ -97,6 +97,12 @@ package struct Deletion: Sendable {
 }
 
 extension [Deletion] {
+    /// The flags with which `kube undelete` selects these deletions, and all between them.
+    package var arguments: [String] {
+        let indexes = map(\.root.change.index)
+        return ["--since", "\(Swift.max(indexes.min() ?? 0, 1) - 1)", "--until", "\(indexes.max() ?? 0)"]
+    }
+
     /// The objects, each once.
     package var keys: Set<ObjectKey> { Set(lazy.flatMap(\.keys)) }
 }

@@ -8,9 +8,7 @@ enum OwnerReferences {
         guard case .protobuf(_, _, let body) = StoredValue(value), let old = ProtobufMessage(body)?.bytes(metadata) else {
             return nil
         }
-        var references: [ArraySlice<UInt8>] = []
-        let fields = ProtobufMessage(source.dropFirst(4))?.message(raw)?.message(metadata)?.fields ?? []
-        for case (let number, .bytes(let bytes)) in fields where number == owners { references.append(bytes) }
+        let references = ProtobufMessage(source.dropFirst(4))?.message(raw)?.message(metadata)?.repeated(owners) ?? []
         guard let new = ProtobufMessage.replacing(owners, in: old, with: references),
             let object = ProtobufMessage.replacing(metadata, in: body, with: [new[...]]),
             let envelope = ProtobufMessage.replacing(raw, in: value.dropFirst(4), with: [object[...]])

@@ -11,26 +11,21 @@ enum StorageFormat: Hashable, Sendable {
     case malformed
 
     init(_ node: ObjectNode, value: [UInt8]) {
-        let isWellFormed: Bool
-        switch StoredValue(value) {
-        case .encrypted(let provider):
-            self = .encrypted(provider: String(decoding: provider, as: UTF8.self))
-            return
-        case .protobuf(_, _, let body): isWellFormed = ProtobufMessage(body) != nil
-        case .json:
-            var reader = JSONReader(value)
-            isWellFormed = (try? reader.skipValue()) != nil
-        case nil:
+        var reader = JSONReader(value)
+        self =
+            switch StoredValue(value) {
+            case .encrypted(let provider): .encrypted(provider: String(decoding: provider, as: UTF8.self))
+            case .protobuf(_, _, let body): ProtobufMessage(body) == nil ? .malformed : Self.format(ofWellFormed: node)
+            case .json: (try? reader.skipValue()) == nil ? .malformed : Self.format(ofWellFormed: node)
             // The tag "self-described CBOR" of RFC 8949 §3.4.6.
-            self = value.starts(with: [0xd9, 0xd9, 0xf7]) ? .cbor : .malformed
-            return
-        }
-        guard isWellFormed, let metadata = node.metadata else {
-            self = .malformed
-            return
-        }
+            case nil: value.starts(with: [0xd9, 0xd9, 0xf7]) ? .cbor : .malformed
+            }
+    }
+
+    private static func format(ofWellFormed node: ObjectNode) -> StorageFormat {
+        guard let metadata = node.metadata else { return .malformed }
         let isPrerelease = node.key.group.isEmpty && ["alpha", "beta"].contains { metadata.apiVersion.contains($0) }
-        self = isPrerelease ? .prerelease(apiVersion: metadata.apiVersion, kind: metadata.kind) : .plain
+        return isPrerelease ? .prerelease(apiVersion: metadata.apiVersion, kind: metadata.kind) : .plain
     }
 
     private var isEncrypted: Bool { if case .encrypted = self { true } else { false } }

@@ -58,7 +58,7 @@ package final class Archiver {
         forgottenEntry = min(directory.forgottenEntry, logEnd.value)
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
         budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
-        inventory = HistoryInventory(writer, cluster: writer.identity.cluster, logEnd: logEnd.value, report: host.report)
+        inventory = HistoryInventory(writer, logEnd: logEnd.value, report: host.report)
         let archive = settings.archiveDirectory.map { DataDirectory(path: $0).path }
         pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
         baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)

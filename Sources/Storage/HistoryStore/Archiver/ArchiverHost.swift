@@ -73,8 +73,6 @@ struct Backoff {
     /// Monotonic nanoseconds.
     var notBefore = Int64.min
 
-    init(maxSeconds: Int64) { self.maxSeconds = maxSeconds }
-
     /// Returns the seconds until the next attempt.
     @discardableResult
     mutating func recordFailure(at now: Int64) -> Int64 {

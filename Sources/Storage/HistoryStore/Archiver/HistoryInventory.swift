@@ -20,7 +20,6 @@ struct HistoryInventory {
     private static let maxWait = 60 * HistorySettings.second
 
     private let writer: HistoryWriter
-    private let cluster: ClusterID
     /// The last index of the Raft log when the process started.
     private let logEnd: UInt64
     private let report: (ArchiverEvent) -> Void
@@ -33,8 +32,8 @@ struct HistoryInventory {
     private var isListingFailing = false
     private var listedAt: Int64?
 
-    init(_ writer: HistoryWriter, cluster: ClusterID, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
-        (self.writer, self.cluster, self.logEnd, self.report) = (writer, cluster, logEnd, report)
+    init(_ writer: HistoryWriter, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
+        (self.writer, self.logEnd, self.report) = (writer, logEnd, report)
     }
 
     /// False while `contents` lacks a file, so that a gap in it may be none.
@@ -101,7 +100,7 @@ struct HistoryInventory {
                 found.file = closed
             }
             guard let (item, origin) = try readHeader(found, modified: modified, at: time) else { return nil }
-            if origin != cluster {
+            if origin != writer.identity.cluster {
                 reject(found.file, because: "it belongs to cluster \(origin)")
             } else if found.createdAt == nil, item.end > max(logEnd, contents.state.index) {
                 reject(found.file, because: "it is ahead of the Raft log, so the databases were replaced")
@@ -125,7 +124,8 @@ struct HistoryInventory {
         if found.file.isBase {
             let base = try BaseSnapshot(found.file, in: writer.directory)
             let item = HistoryItem(
-                found.file, path: base.path, base: base.mark.position, timeline: base.timeline.number,
+                found.file, path: base.path, range: RetainedWindow(start: base.mark.position, end: base.mark.position),
+                timeline: base.timeline.number, bytes: FileOperations.size(base.path) ?? 0,
                 writtenAt: time.monotonic(of: modified ?? base.mark.position.time))
             return (item, base.timeline.cluster)
         }
@@ -184,11 +184,5 @@ extension HistoryItem {
         self.init(
             header.file, path: path, range: RetainedWindow(start: header.start.position, end: header.end.position),
             timeline: header.timeline.number, bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt, createdAt: createdAt)
-    }
-
-    init(_ file: HistoryFile, path: String, base: HistoryPosition, timeline: UInt32, writtenAt: Int64) {
-        self.init(
-            file, path: path, range: RetainedWindow(start: base, end: base), timeline: timeline,
-            bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt)
     }
 }

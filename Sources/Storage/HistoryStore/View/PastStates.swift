@@ -37,12 +37,12 @@ package final class PastStates {
         }
     }
 
-    package let changes: any ChangeSource
+    private let changes: RecordedHistory
     /// The errors of the anchors that turned out to be unreadable and are no longer used.
     package private(set) var failures: [StorageError] = []
     private var anchors: [Anchor]
 
-    init(_ changes: any ChangeSource, anchors: [Anchor]) { (self.changes, self.anchors) = (changes, anchors) }
+    init(_ changes: RecordedHistory, anchors: [Anchor]) { (self.changes, self.anchors) = (changes, anchors) }
 
     /// Visits the selected keys that exist at `index`, in byte order. No lock of a segment is held while `body` runs.
     ///

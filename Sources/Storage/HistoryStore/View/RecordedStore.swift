@@ -1,5 +1,4 @@
 import History
-import Members
 import Raft
 import RaftLog
 import StateStore

@@ -26,14 +26,6 @@ package struct ImportVote: Codable, Equatable, Sendable {
         package var voterSets: [[UInt64]]
         /// The voters and learners after the last entry, followed by the other members of `voterSets`.
         package var peers: [Peer]
-
-        package init(
-            lastTerm: UInt64, lastIndex: UInt64, committed: UInt64, applied: UInt64, term: UInt64, voterSets: [[UInt64]],
-            peers: [Peer]
-        ) {
-            (self.lastTerm, self.lastIndex, self.committed, self.applied) = (lastTerm, lastIndex, committed, applied)
-            (self.term, self.voterSets, self.peers) = (term, voterSets, peers)
-        }
     }
 
     /// A summary of etcd's database, for `ImportComparison`.

@@ -39,5 +39,5 @@ package struct CommandError: Error, Equatable {
     /// The v3 format: `Error:` and one space.
     package init(v3 text: String, status: Int32 = 1) { self.init(lines: "Error: \(text)", status: status) }
 
-    init(usage text: String) { self.init(v3: text, status: Self.badUsage) }
+    package init(usage text: String) { self.init(v3: text, status: Self.badUsage) }
 }

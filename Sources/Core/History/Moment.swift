@@ -86,23 +86,6 @@ package struct PageLimit: Sendable {
     package init(items: Int = 1000, bytes: Int = 4 << 20) { (self.items, self.bytes) = (max(1, items), bytes) }
 }
 
-/// Recorded changes. A range of indexes must lie within one window, so that a result is never silently incomplete.
-package protocol ChangeSource {
-    /// In ascending order, with a gap between neighbours.
-    var windows: [RetainedWindow] { get }
-    /// Returns the log index of a moment. A time after the last entry gives the last index.
-    ///
-    /// - Parameter space: The store whose counter `Moment.revision` means.
-    func index(at moment: Moment, in space: KeySpace) throws(HistoryError) -> UInt64
-    func position(at index: UInt64) throws(HistoryError) -> HistoryPosition
-    /// Visits the changes of the entries after `start` and up to `end`, in order, until `body` returns false.
-    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Bool)
-        throws(HistoryError)
-    /// Returns the keys that the entries after `start` and up to `end` changed, including those whose changes cancel out.
-    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)
-        -> DifferencePage
-}
-
 extension [RetainedWindow] {
     /// Throws unless one window has every change after `start` and up to `end`.
     package func require(after start: UInt64, upTo end: UInt64) throws(HistoryError) {
