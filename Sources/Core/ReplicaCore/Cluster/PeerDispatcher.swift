@@ -43,9 +43,8 @@ package final class PeerDispatcher: ReplicaComponent {
             if raft.configuration.contains(member) { files.passToArchiver(report, from: member) }
             raft.step(.received(message))
         case .forward(let from, let to, let term, let number, let payloads):
-            let checked = forwarded.check(payloads, number: number, from: from, term: term)
-            raft.step(.received(.forward(from: from, to: to, term: term, number: number, payloads: checked)))
-        case .denied(_, _, _, let request): forwarded.handleDenial(of: request)
+            forwarded.receive(payloads, number: number, from: from, to: to, term: term)
+        case .denied(_, _, let term, let request): forwarded.handleDenial(of: request, in: term)
         case .leaseRequest(let member, _, _, let number, let lease, let renews):
             leases.serveRequest(number, lease, renews: renews, to: member)
         case .leaseResponse(_, _, _, let number, let response): leases.handleResponse(number, response)

@@ -13,21 +13,17 @@ final class ForwardedWrites: ReplicaComponent {
         self.accounts = accounts
     }
 
-    /// Returns the payloads of a forwarded batch as they may enter the log.
-    func check(_ payloads: [EntryPayload], number: UInt64, from member: MemberID, term: Term) -> [EntryPayload] {
-        correctingTimestamps(withoutClosedWrites(payloads, number: number, from: member, term: term))
-    }
-
-    /// Removes the writes that `AccessPolicy` rejects, and reports them to the follower as denied.
-    private func withoutClosedWrites(_ payloads: [EntryPayload], number: UInt64, from member: MemberID, term: Term)
-        -> [EntryPayload]
-    {
+    /// Passes a forwarded batch to Raft without the writes that `AccessPolicy` rejects, and reports those as denied.
+    func receive(_ payloads: [EntryPayload], number: UInt64, from member: MemberID, to leader: MemberID, term: Term) {
         let (policy, state) = (context.configuration.accessPolicy, accounts.store)
         let rejected = payloads.filter { policy.rejectsForwarded($0, in: state) }
-        // A repeated batch may already be in the log, so it must not be reported as denied.
-        guard !rejected.isEmpty, raft.machine.isNewForward(number, from: member, term: term) else { return payloads }
+        let allowed = rejected.isEmpty ? payloads : payloads.filter { !policy.rejectsForwarded($0, in: state) }
+        let wasNew = raft.machine.isNewForward(number, from: member, term: term)
+        raft.step(
+            .received(.forward(from: member, to: leader, term: term, number: number, payloads: correctingTimestamps(allowed))))
+        // Only the copy that Raft accepts decides. An earlier one may be in the log, and a later one may meet another policy.
+        guard wasNew, !raft.machine.isNewForward(number, from: member, term: term) else { return }
         for payload in rejected { network.send(.denied(from: context.id, to: member, term: term, request: payload.request)) }
-        return payloads.filter { !policy.rejectsForwarded($0, in: state) }
     }
 
     /// A follower stamps proposals with a clock that follows the leader's. One that has just started and has not received the
@@ -48,7 +44,9 @@ final class ForwardedWrites: ReplicaComponent {
     }
 
     /// On the follower, completes a request that the leader has denied.
-    func handleDenial(of request: UInt64) {
+    func handleDenial(of request: UInt64, in term: Term) {
+        // The request may have gone to the leader of a later term since.
+        guard term == raft.machine.core.term else { return }
         proposals.complete(request, .denied)
         raft.step(.abandoned([request]))
     }
