@@ -54,7 +54,7 @@ struct PowerLossStartTests {
             try log.startMarkingEnd()
             disk.crash("/sim/m", seed: 1, keep: .nothing)
             log.closeWithoutWriting()
-            withExtendedLifetime(disk) { #expect(LogFiles.readEndMarker(of: path).count == LogFiles.endMarkerBytes) }
+            withExtendedLifetime(disk) { #expect((try? LogFiles.readEndMarker(of: path))?.count == LogFiles.endMarkerBytes) }
         }
     }
 

@@ -107,5 +107,7 @@ package struct LogEndMarker {
 extension DataDirectory {
     /// The stored marker, for a tool that is about to open the log; empty while a server runs, which may shorten the log at any
     /// time.
-    package var logEndMarker: [UInt8] { lockHolder == .unlocked ? LogFiles.readEndMarker(of: log) : [] }
+    package func logEndMarker() throws(StorageError) -> [UInt8] {
+        lockHolder == .unlocked ? try LogFiles.readEndMarker(of: log) : []
+    }
 }

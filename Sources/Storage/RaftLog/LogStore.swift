@@ -182,7 +182,7 @@ package final class LogStore {
 
     /// Verifies that the log has everything that its end marker records, and keeps the marker up to date from here on.
     package func startMarkingEnd() throws(StorageError) {
-        let stored = LogFiles.readEndMarker(of: connection.path)
+        let stored = try LogFiles.readEndMarker(of: connection.path)
         try LogEndMarker.require(stored, isReachedBy: LogContents(connection))
         endMarker = LogEndMarker.Writer(of: connection.path, member: identity.member)
         try advanceEndMarker()

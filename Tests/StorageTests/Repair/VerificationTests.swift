@@ -143,6 +143,14 @@ struct DataDirectoryTests {
         #expect(try #require(rejection(file + "/data")).contains(file))
     }
 
+    /// A directory can be opened like a file, but each read fails.
+    @Test func readErrorIsNotTakenForAnEmptyWALOrEndMarker() throws {
+        let log = directory.file("log.db")
+        for name in [log + "-wal", LogFiles.endMarkerPath(of: log)] { try FileOperations.makeDirectories(name + "/entry") }
+        #expect(throws: StorageError.self) { try WALFile.inspect(log + "-wal") }
+        #expect(throws: StorageError.self) { try LogFiles.readEndMarker(of: log) }
+    }
+
     @Test func fullDiskWithoutBallastIsReportedAsFull() throws {
         let files = DataDirectory(path: path)
         try FileOperations.makeDirectories(files.member)

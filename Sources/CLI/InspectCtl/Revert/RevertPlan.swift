@@ -4,6 +4,7 @@ import Glibc
 import History
 import InspectProto
 import MVCC
+import StorageFiles
 
 /// A private file with all that a revert needs from the history, including the old values.
 ///
@@ -101,6 +102,7 @@ final class RevertPlan {
             }
             try writeLine(end)
             guard fflush(file) == 0, fsync(descriptor) == 0, let plan = try RevertPlan(path: path) else { throw failure() }
+            try FileOperations.synchronize(FileOperations.directoryOf(path))
             return plan
         } catch {
             unlink(path)

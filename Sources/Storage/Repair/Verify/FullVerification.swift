@@ -85,7 +85,7 @@ package final class FullVerification {
                 "the server must heal before it serves: \(corruption.reason ?? "tree.db is corrupt")")
         }
         let canOpenLog = inspectWALs()
-        let endMarker = directory.logEndMarker
+        let endMarker = attempt(directory.log) { () throws(StorageError) in try directory.logEndMarker() } ?? []
         // Open the state database first, so that its applied position lies within the log's snapshot.
         let state = attempt(directory.stateDatabase) { () throws(StorageError) in try openStateDatabase() } ?? nil
         let log =
@@ -132,7 +132,7 @@ package final class FullVerification {
     private func reportRemovedWALs() {
         guard directory.lockHolder == .unlocked, (FileOperations.size(directory.lockFile) ?? 0) > 0 else { return }
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
-            let lacksMarker = file == directory.log && directory.logEndMarker.isEmpty
+            let lacksMarker = file == directory.log && (try? directory.logEndMarker()) == []
             guard FileOperations.kind(file + "-wal") == nil, FileOperations.exists(file + "-shm") || lacksMarker else { continue }
             report(
                 file + "-wal", "the file",

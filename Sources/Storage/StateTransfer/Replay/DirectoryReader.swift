@@ -25,7 +25,7 @@ package final class DirectoryReader {
         let connection =
             FileOperations.kind(directory.stateDatabase) == nil
             ? nil : try directory.openReadOnly(directory.stateDatabase, Schema.state)
-        let endMarker = directory.logEndMarker
+        let endMarker = try directory.logEndMarker()
         try self.init(directory, stateConnection: connection, logConnection: DirectoryReader.openLog(directory))
         try LogEndMarker.require(endMarker, isReachedBy: log)
     }
@@ -101,7 +101,7 @@ package final class DirectoryReader {
 extension DirectoryReader {
     /// Opens only the log, regardless of the condition of the state database.
     package static func logOnly(_ directory: DataDirectory) throws(StorageError) -> LogContents {
-        let endMarker = directory.logEndMarker
+        let endMarker = try directory.logEndMarker()
         let log = try LogContents(openLog(directory))
         try log.requireHardState(consistentWith: log.verifiedTail(rows: LogStore.quickCheckRows))
         try LogEndMarker.require(endMarker, isReachedBy: log)

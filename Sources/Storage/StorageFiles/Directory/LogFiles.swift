@@ -5,10 +5,15 @@ package enum LogFiles {
     package static func endMarkerPath(of log: String) -> String { log + ".end" }
 
     /// The bytes of the `LogEndMarker`; empty if there is none.
-    package static func readEndMarker(of log: String) -> [UInt8] {
+    package static func readEndMarker(of log: String) throws(StorageError) -> [UInt8] {
         if let files = FileSystem.simulated { return files.read(endMarkerPath(of: log), 0, endMarkerBytes) ?? [] }
-        guard let bytes = FileOperations.readSmallFile(endMarkerPath(of: log)), bytes.count >= endMarkerBytes else { return [] }
-        return Array(bytes.prefix(endMarkerBytes))
+        let path = endMarkerPath(of: log)
+        // An operator's `touch` may have left an empty file of another user.
+        if FileOperations.isAbsent(path) || FileOperations.size(path) == 0 { return [] }
+        guard let bytes = FileOperations.readSmallFile(path) else {
+            throw .failed("cannot read \(path): \(FileOperations.errorText(errno))")
+        }
+        return bytes.count < endMarkerBytes ? [] : Array(bytes.prefix(endMarkerBytes))
     }
 
     /// Inspects the WAL. Must run before SQLite first opens the file and rebuilds the WAL index, which may be the only way to

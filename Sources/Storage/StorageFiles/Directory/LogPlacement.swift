@@ -45,7 +45,7 @@ final class LogPlacement {
     /// Rejects a copy of the WAL directory that is older than the directory in use. It would lack votes and entries.
     private func requireCurrent(_ copy: WALDirectory, insteadOf recorded: WALDirectory, token: String) throws(StorageError) {
         guard recorded.owner?.token == token, recorded.isOwned(by: directory), FileOperations.exists(recorded.log),
-            LogFiles.readEndMarker(of: recorded.log) != LogFiles.readEndMarker(of: copy.log)
+            try LogFiles.readEndMarker(of: recorded.log) != LogFiles.readEndMarker(of: copy.log)
         else { return }
         throw .rejected(
             "WAL directory \(copy.path) holds an outdated copy of the log in \(recorded.path); start with --wal-dir "

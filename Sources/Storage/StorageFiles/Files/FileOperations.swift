@@ -50,13 +50,16 @@ package enum FileOperations {
         return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
 
-    /// Creates the directory and its missing parents with mode 0700.
+    /// Durably creates the directory and its missing parents with mode 0700.
     package static func makeDirectories(_ path: String) throws(StorageError) {
         if let files = FileSystem.simulated { return files.makeDirectory(path) }
         var prefix = path.hasPrefix("/") ? "/" : ""
         for part in path.split(separator: "/") {
             prefix += (prefix.isEmpty || prefix.hasSuffix("/") ? "" : "/") + part
-            if mkdir(prefix, 0o700) != 0, errno != EEXIST {
+            if mkdir(prefix, 0o700) == 0 {
+                // A directory can be synced only by a user who may read it.
+                if access(directoryOf(prefix), R_OK) == 0 { try synchronize(directoryOf(prefix)) }
+            } else if errno != EEXIST {
                 throw .rejected("cannot access data directory: mkdir \(prefix): \(errorText(errno))")
             }
         }

@@ -55,7 +55,9 @@ package enum WALFile {
             throw .rejected("cannot read \(path): \(FileOperations.errorText(errno))")
         }
         let index = file.isSimulated ? nil : String(path.dropLast("wal".count)) + "shm"
-        return inspect(file, afterPowerLoss: afterPowerLoss ?? !file.wasWrittenSinceBoot, index: index)
+        let verdict = inspect(file, afterPowerLoss: afterPowerLoss ?? !file.wasWrittenSinceBoot, index: index)
+        if let failure = file.failure { throw failure }
+        return verdict
     }
 
     /// The end of the frames that SQLite accepts; nil without a valid header.
@@ -85,18 +87,18 @@ package enum WALFile {
         let descriptor = open(path, O_RDWR | O_CLOEXEC)
         guard descriptor >= 0 else { throw .failed("cannot open \(path): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
-        guard case .success(let header?) = Header.parse(read(descriptor, 0, headerBytes)) else { return }
+        guard case .success(let header?) = Header.parse(try read(descriptor, 0, headerBytes, of: path)) else { return }
         let frameBytes = frameHeaderBytes + header.pageBytes
-        func endsTransaction(_ number: Int) -> Bool {
-            let bytes = read(descriptor, headerBytes + number * frameBytes, frameHeaderBytes)
+        func endsTransaction(_ number: Int) throws(StorageError) -> Bool {
+            let bytes = try read(descriptor, headerBytes + number * frameBytes, frameHeaderBytes, of: path)
             return bytes.count < frameHeaderBytes || word(bytes, 4) != 0
         }
         var first = frames - 1
-        while first > 0, !endsTransaction(first - 1) { first -= 1 }
+        while first > 0, try !endsTransaction(first - 1) { first -= 1 }
         var position = headerBytes + first * frameBytes
         let end = headerBytes + frames * frameBytes
         while position < end {
-            let bytes = read(descriptor, position, min(end - position, 1 << 20))
+            let bytes = try read(descriptor, position, min(end - position, 1 << 20), of: path)
             guard !bytes.isEmpty else { throw .failed("\(path) was truncated while it was being read") }
             let count = pwrite(descriptor, bytes, bytes.count, off_t(position))
             guard count > 0 else {
@@ -114,7 +116,7 @@ package enum WALFile {
     /// frames were corrupted later, and the database file mixes pages of two transactions.
     ///
     /// This is for the state database, whose commits are not synced. Frames lost in a power failure were never checkpointed, and
-    /// neither were those of an uncommitted transaction left by a killed process.
+    /// neither were those of an uncommitted transaction left by a killed process. True if a frame or page cannot be read.
     package static func hasCheckpointedDroppedFrames(_ database: String) -> Bool {
         guard let file = OpenFile(database, readAheadBytes: 0), let wal = OpenFile(database + "-wal"),
             case .success(let header?) = Header.parse(wal.read(0, headerBytes))
@@ -138,7 +140,7 @@ package enum WALFile {
                 return true
             }
         }
-        return false
+        return file.failure != nil || wal.failure != nil
     }
 
     /// The offset of the last committed version of each page, and the size of the database in pages. Nil without a valid commit.
@@ -172,6 +174,8 @@ package enum WALFile {
         private let readAheadBytes: Int
         private let descriptor: Int32
         private var (block, start): ([UInt8], Int) = ([], 0)
+        /// The error of a read that returned nil before the end of the file.
+        private(set) var failure: StorageError?
 
         /// - Parameter readAheadBytes: The size of each read. A WAL can have tens of thousands of frames, so many are read at
         ///   once, but few enough to stay in the CPU cache and to keep the allocator from mapping new pages each time.
@@ -200,7 +204,10 @@ package enum WALFile {
                 return files.read(path, offset, count).flatMap { $0.count == count ? $0 : nil }
             }
             if offset < start || offset + count > start + block.count {
-                block = WALFile.read(descriptor, offset, max(count, readAheadBytes))
+                do { block = try WALFile.read(descriptor, offset, max(count, readAheadBytes), of: path) } catch {
+                    failure = error
+                    return nil
+                }
                 start = offset
             }
             let position = offset - start
@@ -453,16 +460,20 @@ package enum WALFile {
     }
 
     /// Returns fewer than `count` bytes at the end of the file.
-    private static func read(_ descriptor: Int32, _ offset: Int, _ count: Int) -> [UInt8] {
-        [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+    private static func read(_ descriptor: Int32, _ offset: Int, _ count: Int, of path: String) throws(StorageError) -> [UInt8] {
+        var code: Int32 = 0
+        let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             filled = 0
             while filled < count {
                 let bytesRead = pread(
                     descriptor, buffer.baseAddress?.advanced(by: filled), count - filled, off_t(offset + filled))
                 if bytesRead < 0, errno == EINTR { continue }
+                if bytesRead < 0 { code = errno }
                 guard bytesRead > 0 else { break }
                 filled += bytesRead
             }
         }
+        guard code == 0 else { throw .failed("cannot read \(path): \(FileOperations.errorText(code))") }
+        return bytes
     }
 }
