@@ -56,6 +56,18 @@ struct ClientDisconnectTests {
         #expect(try server.send("GET", "/v2/keys/a").status == 404)
     }
 
+    @Test("Health probes add no reads while many are overdue, and succeed again afterwards")
+    func overdueProbesDoNotPileUp() throws {
+        let server = try Self.server(leader: nil)
+        let clients = try (0..<64).map { _ in try server.client() }
+        for client in clients { client.send(APIServer.request("GET", "/health")) }
+        for client in clients { #expect(try client.receiveResponse().status == 503) }
+        #expect(try server.send("GET", "/health").status == 503)
+        #expect(try server.onLoop { $0.held?.count } == 64)
+        try server.onLoop { $0.applyHeld() }
+        #expect(try server.send("GET", "/health").status == 200)
+    }
+
     @Test("A completed request is not withdrawn")
     func completedRequestIsNotWithdrawn() throws {
         let server = try APIServer()

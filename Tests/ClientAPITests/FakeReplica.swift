@@ -168,6 +168,11 @@ final class FakeReplica: ReplicaBackend {
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
+        if quorum, held != nil {
+            held?.append { [self] in _ = read(path, recursive: recursive, quorum: true, encoder: encoder, completion: completion)
+            }
+            return .read(0)
+        }
         if quorum, let unavailable {
             completion(ReadResult(.unavailable(unavailable), index: 0))
             return .completed

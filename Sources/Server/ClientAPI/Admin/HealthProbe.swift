@@ -9,17 +9,20 @@ import V2Store
 /// a second. With `?serializable=true` it is a liveness probe, which needs neither a quorum nor a finished start.
 final class HealthProbe {
     /// Nil until the replica exists.
-    var replica: (any ReplicaBackend)?
+    var replica: (any ReplicaBackend)? { didSet { overdueReads = 0 } }
     /// Whether the member serves clients.
     var isReady = false
     /// Whether the member is replacing its state database, or catching up after that.
     var isHealing = false
     private(set) var successes: UInt64 = 0
     private(set) var failures: UInt64 = 0
+    /// The reads that have outlasted `timeout`. Withdrawing them would not take them out of a stalled apply thread's queue.
+    private var overdueReads = 0
 
     /// A key that is never created, so that the read is one lookup and no listing. "Not found" counts as success.
     private static let path = TreePath("/_etclite/health")
     private static let timeout = TimeAmount.seconds(1)
+    private static let maxOverdueReads = 64
 
     private let healthy: ByteBuffer
     /// Whether a failure has a `reason`, as since etcd 3.5.
@@ -66,15 +69,20 @@ final class HealthProbe {
     /// - Parameter body: Called once, with the reason for a failure or nil, unless the client disconnects first.
     func confirmQuorum(on exchange: HTTPExchange, _ body: @escaping (String?) -> Void) {
         guard let replica, isReady, replica.status.leader != 0 else { return body("etcdserver: no leader") }
+        guard overdueReads < Self.maxOverdueReads else { return body("context deadline exceeded") }
         // The read races with the timer; the first to finish wins.
         var isCompleted = false
-        let complete = { (problem: String?) in
-            if isCompleted || !exchange.isOpen { return }
-            isCompleted = true
-            body(problem)
+        let complete = { (problem: String?) in if exchange.isOpen { body(problem) } }
+        let timer = exchange.eventLoop.assumeIsolated().scheduleTask(in: Self.timeout) { [self] in
+            if Swift.exchange(&isCompleted, with: true) { return }
+            overdueReads += 1
+            complete("context deadline exceeded")
         }
-        let timer = exchange.eventLoop.assumeIsolated().scheduleTask(in: Self.timeout) { complete("context deadline exceeded") }
-        replica.read(Self.path, recursive: false, quorum: true, encoder: nil) { result in
+        replica.read(Self.path, recursive: false, quorum: true, encoder: nil) { [self] result in
+            if Swift.exchange(&isCompleted, with: true) {
+                overdueReads -= 1
+                return
+            }
             timer.cancel()
             if case .unavailable(let reason) = result.outcome { complete(V3Error(reason).message) } else { complete(nil) }
         }
