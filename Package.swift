@@ -134,7 +134,7 @@ let targets: [Target] = [
         "Net/HTTPTransport",
         ["Codec", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
-    module("Net/GRPCTransport", ["Fairness", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
+    module("Net/GRPCTransport", ["Fairness", "GoCompat", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     module("Net/EtcdClient", ["EtcdProto", "GRPCTransport", "HTTPTransport", protobuf]),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module(

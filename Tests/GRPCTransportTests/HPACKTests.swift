@@ -29,6 +29,16 @@ struct HPACKTests {
         #expect(third.path == "/index.html" && third.bytes == 42 + 44 + 48 + 57 + 54)
     }
 
+    @Test(arguments: [":path", "token", "authorization", "hasleader", "client-api-version", "grpc-encoding"])
+    func comparedValueBecomesASCII(name: String) throws {
+        var decoder = HeaderDecoder()
+        let headers = try decode([0, UInt8(name.utf8.count)] + Array(name.utf8) + bytes("04 2fcc81fe"), &decoder)
+        let values = [
+            headers.path, headers.token, headers.authorization, headers.hasLeader, headers.clientAPIVersion, headers.encoding,
+        ]
+        #expect(values.contains("/%CC%81%FE"))
+    }
+
     @Test("Invalid indexes, truncated blocks and oversized integers are rejected")
     func invalidIndexTruncationAndOverflowAreRejected() {
         for hex in [

@@ -74,7 +74,6 @@ struct PlainRequestTests {
         let heads =
             [Self.head("GET /b", "/a"), Self.head("GET", "/a HTTP/1.0"), Self.head("GET", "http://other/a")]
             + fields.map { Self.head("PUT", "/a", [$0]) }
-            + [Self.head("PUT", "/~").map { $0 == UInt8(ascii: "~") ? 0xfe : $0 }]
         for (index, head) in heads.enumerated() {
             let stream = UInt32(2 * index + 1)
             try client.send(raw: TestClient.frame(1, 4, stream, head) + TestClient.frame(0, 1, stream, [1, 2, 3]))

@@ -76,7 +76,8 @@ enum ForwardedFields {
     private static func connectionOptions(in fields: [(String, String)]) -> Set<String> {
         var names: Set<String> = []
         for (name, value) in fields where name.lowercased() == "connection" {
-            for word in value.split(separator: ",") { names.insert(word.filter { $0 != " " && $0 != "\t" }.lowercased()) }
+            let words = String(escapingNonASCII: value.utf8).split(separator: ",")
+            for word in words { names.insert(word.filter { $0 != " " && $0 != "\t" }.lowercased()) }
         }
         // A client must not be able to strip these, or the member could attribute the request to another client.
         names.subtract(["host", "authorization", "content-type", "origin", "via", "x-forwarded-for"])

@@ -78,7 +78,7 @@ package final class ProxyHandler: HTTPResponder {
             }
         }
         if path == "/v2/config/local/proxy" { return respondWithEndpoints(to: request, on: exchange) }
-        if request.allFields.contains(where: { $0.name.lowercased() == "via" && $0.value.contains(via) }) {
+        if request.values(of: "via").contains(where: { $0.contains(via) }) {
             return Self.reject(
                 exchange, HTTPStatus(UInt16(HTTPResponseStatus.loopDetected.code)), "the request has come back to this proxy")
         }

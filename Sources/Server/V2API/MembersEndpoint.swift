@@ -136,6 +136,7 @@ package final class MembersEndpoint {
             throw .badRequest("json: cannot unmarshal \(value.kind) into Go struct field .peerURLs of type []string")
         }
         if urls.isEmpty { throw .badRequest("no valid URLs given") }
+        if urls.count > PeerURL.maxCount { throw .badRequest("more than \(PeerURL.maxCount) URLs given") }
         var texts: [String] = []
         for url in urls {
             guard case .string(let bytes) = url else {

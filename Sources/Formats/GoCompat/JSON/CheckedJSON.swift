@@ -7,6 +7,8 @@ internal import FoundationEssentials
 package enum CheckedJSON {
     /// Enough for any 64-bit integer, and for any `Double` as Go writes it.
     private static let maxNumberBytes = 32
+    /// The decoder hashes the names of members, which can take quadratic time. See `String.init(escapingNonASCII:)`.
+    private static let maxNameBytes = 512
 
     /// - Throws: `JSONValue.Malformed` or `DecodingError`.
     package static func decode<Value: Decodable>(_ type: Value.Type, from json: some Sequence<UInt8>) throws -> Value {
@@ -17,16 +19,18 @@ package enum CheckedJSON {
 
     /// Leaves the order of the tokens, their nesting and the spelling of literals to the decoder.
     private static func checkTokens(_ text: [UInt8]) throws(JSONValue.Malformed) {
-        var index = 0
+        var (index, lastStringBytes) = (0, 0)
         while index < text.count {
             let end: Int? =
                 switch Unicode.Scalar(text[index]) {
                 case "\"": endOfString(in: text, from: index)
                 case "-", "0"..."9": endOfNumber(in: text, from: index)
+                case ":" where lastStringBytes > maxNameBytes: nil
                 case "{", "}", "[", "]", ",", ":", " ", "\t", "\r", "\n", "a"..."z": index + 1
                 default: nil
                 }
             guard let end else { throw JSONValue.Malformed(message: "invalid or oversized JSON token", offset: index) }
+            if text[index] == UInt8(ascii: "\"") { lastStringBytes = end - index - 2 }
             index = end
         }
     }

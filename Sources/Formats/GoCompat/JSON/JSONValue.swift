@@ -44,7 +44,8 @@ package enum JSONValue: Equatable, Sendable {
     /// Looks up an object member. Names are case-insensitive, as in Go.
     package subscript(name: String) -> JSONValue? {
         guard case .object(let members) = self else { return nil }
-        return members.last { String(decoding: $0.name, as: UTF8.self).lowercased() == name.lowercased() }?.value
+        let wanted = name.lowercased().utf8
+        return members.last { String(decoding: $0.name, as: UTF8.self).lowercased().utf8.elementsEqual(wanted) }?.value
     }
 
     package static func == (left: JSONValue, right: JSONValue) -> Bool {

@@ -1,4 +1,5 @@
 import DequeModule
+import GoCompat
 
 /// HPACK decoder (RFC 7541) for request headers.
 struct HeaderDecoder {
@@ -72,7 +73,7 @@ struct HeaderDecoder {
         let nameText: String
         if index == 0 {
             try string(block, &offset)
-            (name, nameBytes, nameText) = (HeaderField.Name(text), text.count, String(decoding: text, as: UTF8.self))
+            (name, nameBytes, nameText) = (HeaderField.Name(text), text.count, String(escapingNonASCII: text))
         } else {
             let indexed = try field(at: index)
             (name, nameBytes, nameText) = (indexed.name, indexed.nameBytes, indexed.plain.name)

@@ -1,3 +1,5 @@
+import GoCompat
+
 /// A request header field, with the parsed form of what a gRPC call uses.
 struct HeaderField {
     enum Name: UInt8 {
@@ -18,7 +20,7 @@ struct HeaderField {
         ]
 
         init(_ text: [UInt8]) {
-            if let name = Self.byText[String(decoding: text, as: UTF8.self)] {
+            if let name = Self.byText[String(escapingNonASCII: text)] {
                 self = name
             } else {
                 let isMalformed =
@@ -45,7 +47,12 @@ struct HeaderField {
     let plain: PlainField
 
     init(name: Name, nameText: String, nameBytes: Int, value text: [UInt8]) {
-        plain = (nameText, String(decoding: text, as: UTF8.self))
+        switch name {
+        // The values that are compared as strings. An escaped path names the same v2 key.
+        case .path, .encoding, .token, .hasLeader, .authorization, .clientAPIVersion:
+            plain = (nameText, String(escapingNonASCII: text))
+        default: plain = (nameText, String(decoding: text, as: UTF8.self))
+        }
         self.name = name
         self.nameBytes = nameBytes
         size = nameBytes + text.count + 32

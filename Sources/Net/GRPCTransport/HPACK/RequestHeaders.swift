@@ -29,7 +29,7 @@ struct RequestHeaders {
     mutating func add(_ field: HeaderField) {
         bytes += field.size
         let text = field.plain.value
-        // Invalid UTF-8 grows when it is decoded.
+        // Text beyond ASCII may grow when it is decoded.
         if field.name != .other { keptBytes += max(field.size, text.utf8.count) }
         switch (field.name, field.value) {
         case (.other, _): break

@@ -22,13 +22,10 @@ struct PlainRequest {
             guard value.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f || $0 == 9 }) else { return nil }
             switch name {
             case ":method": method = value
-            case ":path":
-                // The decoder has replaced invalid UTF-8, so different keys would get the same path.
-                guard !value.unicodeScalars.contains("\u{fffd}") else { return nil }
-                target = value
+            case ":path": target = value
             case ":scheme", "te": break
             case ":authority", "host":
-                guard host == nil || host?.lowercased() == value.lowercased() else { return nil }
+                guard host?.lowercased().utf8.elementsEqual(value.lowercased().utf8) ?? true else { return nil }
                 host = value
             case "content-length":
                 guard value.utf8.allSatisfy(Token.isDigit), let length = Int(value), remainingBytes ?? length == length else {

@@ -1,3 +1,4 @@
+import GoCompat
 import NIOCore
 
 /// The request methods that the APIs use. `other` is any other valid token.
@@ -95,9 +96,15 @@ extension HTTPRequest {
         String(decoding: head.bytes.readableBytesView.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self)
     }
 
-    package var target: String { withTarget { target in target.withUnsafeBufferPointer { String(decoding: $0, as: UTF8.self) } } }
+    /// Bytes beyond ASCII are percent-encoded.
+    package var target: String { withTarget { target in target.withUnsafeBufferPointer { String(escapingNonASCII: $0) } } }
 
-    /// All header fields in order, including repeated ones, without whitespace around the values.
+    /// The values of all fields with this name, in any letter case. Bytes beyond ASCII are percent-encoded.
+    package func values(of name: String) -> [String] {
+        allFields.filter { $0.name.lowercased() == name.lowercased() }.map { String(escapingNonASCII: $0.value.utf8) }
+    }
+
+    /// All header fields in order, without whitespace around the values. To compare a value, use `values(of:)`.
     package var allFields: [(name: String, value: String)] {
         head.bytes.readableBytesView.split(separator: UInt8(ascii: "\n")).dropFirst().compactMap { line in
             guard let colon = line.firstIndex(of: UInt8(ascii: ":")) else { return nil }

@@ -14,7 +14,7 @@ package struct RevocationList: Sendable {
     /// The attributes of a DER-encoded name, regardless of string type and order. Go programs re-encode the CA's name in a CRL.
     private static func key(ofName der: [UInt8]) -> [String] {
         guard let name = try? DistinguishedName(decoding: der) else { return ["\(der)"] }
-        return name.flatMap { $0.map(\.description) }.sorted()
+        return name.flatMap { $0.map { String(escapingNonASCII: $0.description.utf8) } }.sorted()
     }
 
     /// The log message for a revoked certificate; nil when it is not revoked.

@@ -45,7 +45,8 @@ package struct JWTProvider: Sendable {
         let method: String
 
         func decode<Value: Decodable>(_ type: Value.Type, from data: Data) throws -> Value {
-            guard try CheckedJSON.decode(Header.self, from: data).alg == method else { throw Failure.unknownMethod }
+            let header = try CheckedJSON.decode(Header.self, from: data)
+            guard header.alg.utf8.elementsEqual(method.utf8) else { throw Failure.unknownMethod }
             return try CheckedJSON.decode(type, from: data)
         }
     }

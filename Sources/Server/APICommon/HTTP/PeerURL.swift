@@ -4,8 +4,13 @@ import GoCompat
 ///
 /// An accepted URL is printable ASCII, so it is safe in a line of a Raft log entry or of a log file.
 package enum PeerURL {
+    /// The most URLs of one member.
+    package static let maxCount = 64
+    private static let maxBytes = 1024
+
     /// Returns nil if the URL is valid.
     package static func validationError(_ url: String) -> String? {
+        guard url.utf8.count <= maxBytes else { return "URL is longer than \(maxBytes) bytes" }
         do throws(MemberURL.Invalid) { try validate(MemberURL(parsing: url)) } catch { return error.text }
         return nil
     }

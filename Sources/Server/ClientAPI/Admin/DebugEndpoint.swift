@@ -27,7 +27,7 @@ struct DebugEndpoint {
         guard request.bodyState != .tooLarge, let json = try? JSONValue.parse(request.body.readableBytesUInt8Span.array)
         else { return HTTPResponses.message(exchange, .badRequest, "Invalid json body") }
         var level = ""
-        if case .some(.string(let name)) = json["Level"] { level = String(decoding: name, as: UTF8.self) }
+        if case .some(.string(let name)) = json["Level"] { level = String(escapingNonASCII: name) }
         if configuration.setLogLevel(level.uppercased()) {
             exchange.respond(.noContent, nil)
         } else {

@@ -1,4 +1,5 @@
 import APICommon
+import GoCompat
 import HTTPTransport
 import NIOCore
 
@@ -106,6 +107,9 @@ final class ReadinessHandler {
 
 /// The query parameters of a probe.
 struct ProbeQuery {
+    /// The rest is ignored. All meaningful parameters together take less than 200 bytes.
+    private static let maxBytes = 4096
+
     private(set) var excluded: Set<String> = []
     private(set) var isVerbose = false
     /// Whether to check only this member, without a quorum read.
@@ -113,7 +117,8 @@ struct ProbeQuery {
 
     init(_ request: HTTPRequest, _ query: Range<Int>?) {
         guard let query else { return }
-        for part in request.withTarget({ String(decoding: $0.extracting(query).array, as: UTF8.self) }).split(separator: "&") {
+        let bytes = request.withTarget { $0.extracting(query.prefix(Self.maxBytes)).array }
+        for part in String(escapingNonASCII: bytes).split(separator: "&") {
             let sides = part.split(separator: "=", maxSplits: 1)
             switch sides.first {
             case "exclude": if sides.count == 2 { excluded.insert(String(sides[1])) }

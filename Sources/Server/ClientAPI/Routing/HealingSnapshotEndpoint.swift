@@ -27,7 +27,7 @@ package final class HealingSnapshotEndpoint {
     package init(_ replica: ReplicaService) { self.replica = replica }
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
-        func field(_ name: String) -> String? { request.allFields.first { $0.name.lowercased() == name.lowercased() }?.value }
+        func field(_ name: String) -> String? { request.values(of: name).first }
         let status = replica.status
         let callers = replica.members.filter { $0.id != status.memberID }.map { Self.caller(status.clusterID, $0.id) }
         guard let caller = field(Self.callerField), callers.contains(caller) else {

@@ -22,7 +22,7 @@ package final class JSONGateway {
 
     /// - Parameter path: The rest of the path after `/v3/`.
     package func respond(to request: HTTPRequest, path: ArraySlice<UInt8>, on exchange: HTTPExchange) {
-        guard let method = services.paths[String(decoding: path, as: UTF8.self)] else {
+        guard let method = services.paths[String(escapingNonASCII: path)] else {
             return exchange.respond(.notFound, .text, body: Self.notFoundBody, fields: HTTPResponses.addNoSniff)
         }
         guard request.verb == .post else {
@@ -176,7 +176,7 @@ package final class JSONGateway {
             address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
             token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],
             requiresLeader: request.bytes(of: .hasLeader).map { $0 == Array("true".utf8) } ?? false)
-        caller.apiVersion = request.bytes(of: .clientAPIVersion).map { String(decoding: $0.prefix(64), as: UTF8.self) }
+        caller.apiVersion = request.bytes(of: .clientAPIVersion).map { String(escapingNonASCII: $0.prefix(64)) }
         return caller
     }
 
@@ -218,18 +218,11 @@ struct WebSocketUpgrade {
 
     /// Returns nil if the request is not a WebSocket upgrade.
     init?(_ request: HTTPRequest) {
-        var (isUpgrade, key, protocols): (Bool, String?, [String]) = (false, nil, [])
-        for (name, value) in request.allFields {
-            switch name.lowercased() {
-            case "upgrade": isUpgrade = value.lowercased() == "websocket"
-            case "sec-websocket-key": key = value
-            case "sec-websocket-protocol":
-                protocols = value.split(separator: ",", maxSplits: 2).map { Blanks.trimmed(String($0)) }
-            default: break
-            }
-        }
-        guard isUpgrade, let key else { return nil }
-        (self.key, self.protocols) = (key, protocols)
+        let isUpgrade = request.values(of: "upgrade").last?.lowercased() == "websocket"
+        guard isUpgrade, let key = request.values(of: "sec-websocket-key").last else { return nil }
+        self.key = key
+        let offered = request.values(of: "sec-websocket-protocol").last ?? ""
+        protocols = offered.split(separator: ",", maxSplits: 2).map { Blanks.trimmed($0) }
     }
 
     var token: [UInt8]? { protocols.count == 2 && protocols[0] == "Bearer" ? Array("Bearer \(protocols[1])".utf8) : nil }
