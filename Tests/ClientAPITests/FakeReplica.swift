@@ -277,8 +277,11 @@ final class FakeReplica: ReplicaBackend {
     }
 
     var tokens: [[UInt8]: AuthName] = [:]
+    /// Unless nil, changes are collected here and not applied.
+    var heldV3AuthChanges: [(V3AuthChangeResult) -> Void]?
 
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
+        if heldV3AuthChanges != nil { return heldV3AuthChanges?.append(completion) ?? () }
         clients.append(client)
         if case .logIn = command {} else { guard v3AuthStore.isRoot(Requester(client).user) else { return completion(.denied) } }
         switch authStores.v3.apply(command) {

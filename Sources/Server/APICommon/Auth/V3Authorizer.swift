@@ -208,9 +208,13 @@ package final class V3Authorizer {
             return jwt.sign(claims, for: caller, completion)
         }
         let secret = SimpleToken.random()
+        // The proposal cannot be withdrawn, and must not retain the password and the headers of a client that has left.
+        var pending = Optional(completion)
+        caller.onCancel { pending = nil }
         backend.changeV3Auth(
             .logIn(user, revision: revision, digest: SimpleToken.digest(Array(secret.utf8))), client: caller.address
         ) { [backend] result in
+            guard let completion = pending.take() else { return }
             switch result {
             // A member that has applied this index knows the token.
             case .done: completion(.success("\(secret).\(backend.appliedIndex)"))

@@ -5,7 +5,10 @@ import SwiftProtobuf
 /// Conversions between SwiftProtobuf messages and the buffers that services and transports exchange.
 extension SwiftProtobuf.Message {
     init(decoding message: ByteBuffer) throws(V3Error) {
-        do { self = try Self(serializedBytes: message.readableBytesUInt8Span.array) } catch { throw .malformed }
+        // A request may be retained after its client has left, when the memory budget no longer counts it.
+        var options = BinaryDecodingOptions()
+        options.discardUnknownFields = true
+        do { self = try Self(serializedBytes: message.readableBytesUInt8Span.array, options: options) } catch { throw .malformed }
     }
 
     var encoded: ByteBuffer {

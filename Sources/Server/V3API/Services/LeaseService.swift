@@ -53,24 +53,28 @@ final class LeaseService {
     }
 
     func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        lookups.enter(caller, on: context.loop) { [context] place in
-            context.kv.timeToLive(lease: request.id, keys: request.keys ? .all : nil) { result in
-                extendLifetime(place)
-                switch result {
-                case .failure(let reason): completion(.failure(V3Error(reason)))
-                case .success(let time?)
-                where !time.keys.allSatisfy({ context.authorizer.mayStillRead(caller.identity, KeyRange($0)) }):
-                    completion(.failure(.permissionDenied))
-                case .success(let time):
-                    var buffer = ByteBuffer(header: context.header)
-                    buffer.writeField(2, request.id)
-                    buffer.writeField(3, time?.remainingSeconds ?? -1)
-                    buffer.writeField(4, time?.grantedSeconds ?? 0)
-                    for key in time?.keys ?? [] { buffer.writeField(5, key) }
-                    completion(.success(buffer))
+        lookups.enter(caller, on: context.loop) { [self] place in
+            context.leaseAuthorizer.check(caller, may: .read, leases: request.keys ? [request.id] : []) { [self] error in
+                if let error { return completion(.failure(error)) }
+                context.kv.timeToLive(lease: request.id, keys: request.keys ? .all : nil) { [self] result in
+                    extendLifetime(place)
+                    if caller.isCancelled { return }
+                    completion(result.mapError { V3Error($0) }.flatMap { makeResponse($0, of: request.id, caller) })
                 }
             }
         }
+    }
+
+    private func makeResponse(_ time: LeaseTime?, of lease: Int64, _ caller: V3Caller) -> Result<ByteBuffer, V3Error> {
+        var buffer = ByteBuffer(header: context.header)
+        buffer.writeField(2, lease)
+        buffer.writeField(3, time?.remainingSeconds ?? -1)
+        buffer.writeField(4, time?.grantedSeconds ?? 0)
+        for key in time?.keys ?? [] {
+            guard context.authorizer.mayStillRead(caller.identity, KeyRange(key)) else { return .failure(.permissionDenied) }
+            buffer.writeField(5, key)
+        }
+        return .success(buffer)
     }
 
     func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
