@@ -59,7 +59,7 @@ package struct V2Error: Error, Equatable {
             case .filesRemoved:
                 "etcdserver: the files of this member were removed; writes are rejected because they would be lost"
             case .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskHangs, .lagging, .unheard,
-                .overloaded, .failed:
+                .overloaded, .exceedsBudget, .failed:
                 V3Error(reason).message
             case .servedByOthers: "etcdserver: this member is out of service; use another member"
             case .corrupt: "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"

@@ -146,8 +146,25 @@ struct DetachedReadTests {
         for (command, expected) in steps {
             try store.apply(command)
             try store.fixture.flush()
-            #expect(try file.flushedKeys(ofLease: 7) == expected)
+            var remaining = RangeLimit.none
+            let keys = try file.flushedKeys(ofLease: 7, remaining: &remaining)
+            #expect(keys == expected)
         }
+    }
+
+    @Test(arguments: [RangeLimit(keys: 2), RangeLimit(bytes: 2)])
+    func flushedKeysOfALeaseEndAtTheLimit(limit: RangeLimit) throws {
+        let file = try open()
+        try store.apply(.grant(lease: 7, seconds: 5))
+        for key: UInt8 in 1...3 {
+            var request = PutRequest(key: [key], value: [])
+            request.lease = 7
+            try store.apply(.operation(.put(request)))
+        }
+        try store.fixture.flush()
+        var remaining = limit
+        let keys = try file.flushedKeys(ofLease: 7, remaining: &remaining)
+        #expect(keys == [[1], [2]] && remaining.isExhausted)
     }
 
     @Test func compactionRestartsReadUnlessItsRowsAreRetained() throws {

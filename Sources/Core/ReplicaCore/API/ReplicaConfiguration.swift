@@ -46,6 +46,8 @@ package struct ReplicaConfiguration: Sendable {
     package var maxPendingProposalBytes = 64 << 20
     /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one piece.
     package var maxResponseBytes = 128 << 20
+    /// The number of leases at which this member stops proposing grants with a long TTL.
+    package var maxLeases = 1 << 20
     package var v2CacheBytes = 8 << 20
     package var heartbeatMilliseconds: UInt64 = 100
     package var electionMilliseconds: UInt64 = 1000

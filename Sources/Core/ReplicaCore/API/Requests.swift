@@ -27,6 +27,8 @@ package enum Unavailable: Error, Equatable, Sendable {
     case corrupt
     /// Too many requests are pending.
     case overloaded
+    /// The request needs more of the memory budget than it may have. The text names what there is too much of.
+    case exceedsBudget(String)
     /// A failure that a retry will not fix, with a message for the operator.
     case failed(String)
 

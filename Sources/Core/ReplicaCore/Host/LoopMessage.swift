@@ -19,6 +19,8 @@ package enum LoopMessage: Sendable {
     case changes(CatchUpQuery, [MVCCEvent], next: Int64, rest: RevisionCursor?)
     /// Nil if the lease has ended.
     case leaseKeys(LeaseKeyQuery, [[UInt8]]?)
+    /// The keys of the lease exceed the limit for a response.
+    case tooManyLeaseKeys(LeaseKeyQuery)
     case watch(WatchToken, TreePath, EventLookup, index: UInt64)
     /// The history lookup of a v2 watch was rejected because too many are queued.
     case watchRejected(WatchToken, TreePath)

@@ -35,6 +35,14 @@ package final class Leases: ReplicaComponent {
 
     package var list: LeaseList { lessor.list }
 
+    /// The reason not to propose a grant, if any. Short leases have further room, which long ones therefore cannot take for good.
+    func rejection(of command: MVCCCommand) -> Unavailable? {
+        guard case .grant(_, let seconds) = command else { return nil }
+        let limit = context.configuration.maxLeases
+        let reserve = seconds <= Self.maxShortSeconds ? limit / 2 : 0
+        return lessor.applied.count < limit + reserve ? nil : .exceedsBudget("too many leases")
+    }
+
     package func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void) {
         startRequest(lease, renews: true, keys: nil, completion)
     }
@@ -159,13 +167,14 @@ package final class Leases: ReplicaComponent {
     private func lookUpKeys(of query: LeaseKeyQuery) {
         reads.waitForReadIndex { [self] failure in
             if let failure {
-                work.perform { work.add(contentsOf: forwarder.failKeys(of: query, failure)) }
+                work.perform { failKeys(of: query, failure) }
             } else {
                 stateQueue.readLeaseKeys(query)
             }
         }
     }
 
+    func failKeys(of query: LeaseKeyQuery, _ reason: Unavailable) { work.add(contentsOf: forwarder.failKeys(of: query, reason)) }
     func failTimedOut(at now: Int64) { work.add(contentsOf: forwarder.failTimedOut(at: now)) }
     func failAll(_ reason: Unavailable) { work.inSlices(forwarder.failAll(reason)) { [unowned work] in work.add($0) } }
 
@@ -258,6 +267,8 @@ package final class Leases: ReplicaComponent {
         raft.step(.leaderProposed([payload]))
     }
 
+    /// Includes the leases of Kubernetes' events, which last just over an hour by default.
+    private static let maxShortSeconds: Int64 = 7200
     /// A tick is 250 ms.
     private static let maxExpiriesPerTick = 250
 }

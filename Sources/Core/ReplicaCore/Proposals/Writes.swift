@@ -7,11 +7,13 @@ package final class Writes: ReplicaComponent {
     let context: ReplicaContext
     private let proposals: Proposals
     private let alarms: Alarms
+    private let leases: Leases
 
-    init(_ context: ReplicaContext, _ proposals: Proposals, _ alarms: Alarms) {
+    init(_ context: ReplicaContext, _ proposals: Proposals, _ alarms: Alarms, _ leases: Leases) {
         self.context = context
         self.proposals = proposals
         self.alarms = alarms
+        self.leases = leases
     }
 
     package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
@@ -38,7 +40,7 @@ package final class Writes: ReplicaComponent {
     ) -> RequestToken {
         let request = proposals.newRequest()
         let payload = MVCCCodec.encode(command, time: clock.now, client: client, request: request)
-        if let reason = disk.writeRejection() {
+        if let reason = disk.writeRejection() ?? leases.rejection(of: command) {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }
             completion(.unavailable(reason))
             return .completed

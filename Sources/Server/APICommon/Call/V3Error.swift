@@ -178,6 +178,7 @@ extension V3Error {
         case .servedByOthers: self.init(.unavailable, "there is no connection available")
         case .corrupt: self = .corrupt
         case .overloaded: self = .tooManyRequests
+        case .exceedsBudget(let reason): self.init(.resourceExhausted, "etcdserver: \(reason) for this member's --memory-budget")
         case .failed(let reason): self.init(.internal, "etcdserver: \(reason)")
         }
     }

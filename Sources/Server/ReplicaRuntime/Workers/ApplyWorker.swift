@@ -270,6 +270,11 @@ final class ApplyWorker: @unchecked Sendable {
         }
     }
 
+    /// The keys of a lease are read in one piece, and so have the same limit as the result of a write.
+    private var leaseResponseLimit: RangeLimit {
+        RangeLimit(keys: stateMachine.maxResponseBytes / KeyValue(key: []).bytes, bytes: stateMachine.maxResponseBytes)
+    }
+
     private func read(_ query: LeaseKeyQuery, _ messages: inout [LoopMessage]) throws(StorageError) {
         try reader.beginRead()
         guard let keys = try stateMachine.keys(for: query, below: ApplyWorker.leaseKeyLimit) else {
@@ -321,9 +326,10 @@ final class ApplyWorker: @unchecked Sendable {
                 try read(listing, within: .unlimited, &messages)
                 try reader.endRead()
             case .leaseKeys(let query) where index <= stateMachine.flushed.index:
-                inbox.submit(.readRevisions([.leaseKeys(query.lease)]))
+                inbox.submit(.readRevisions([.leaseKeys(query, below: leaseResponseLimit)]))
             case .leaseKeys(let query) where flushWorker.isStalled:
-                append(.leaseKeys(query, try stateMachine.keys(ofLease: query.lease)), to: &messages)
+                let keys = try stateMachine.keys(for: query, below: leaseResponseLimit)
+                append(keys == nil ? .tooManyLeaseKeys(query) : .leaseKeys(query, keys), to: &messages)
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
             case .query(_, let cancellation, let done) where flushWorker.isStalled || cancellation.isCancelled: done(nil)
             case .flush, .vacuum, .listing, .leaseKeys, .query: rest.append((index, waiter))

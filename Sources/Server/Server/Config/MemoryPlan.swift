@@ -17,6 +17,8 @@ struct MemoryPlan: Equatable, Sendable {
     var writeBytes: Int { min(budgetBytes / 4, 1 << 30) }
     var proposalBytes: Int { budgetBytes / 8 }
     var entryCacheBytes: Int { budgetBytes / 16 }
+    /// A lease takes about 200 bytes on the leader.
+    var leases: Int { budgetBytes / 512 }
     var v2CacheBytes: Int { budgetBytes / 64 }
 }
 

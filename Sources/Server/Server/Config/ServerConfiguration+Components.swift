@@ -61,6 +61,7 @@ extension ServerConfiguration {
         replica.machineSettings.maxCacheBytes = memory.entryCacheBytes
         replica.maxResponseBytes = memory.writeBytes
         replica.maxWatchRevisionBytes = memory.writeBytes
+        replica.maxLeases = memory.leases
         replica.v2CacheBytes = memory.v2CacheBytes
         return replica
     }

@@ -198,13 +198,20 @@ final class MVCCReader {
         return statement
     }
 
-    /// The keys of a lease in order; nil if there is no such lease.
-    func keys(ofLease id: Int64) throws(StorageError) -> [[UInt8]]? {
+    /// The keys of a lease in order, until they exhaust `remaining`; nil if there is no such lease.
+    func keys(ofLease id: Int64, remaining: inout RangeLimit) throws(StorageError) -> [[UInt8]]? {
         let lease = try connection.prepare("SELECT 1 FROM leases WHERE id = ?")
         try lease.bind(1, id)
         guard try lease.firstInteger() != nil else { return nil }
         let rows = try selectKeys(ofLease: id, in: KeyRange([], .open))
-        return try rows.mapRows { $0.bytes(0) }
+        defer { rows.reset() }
+        var keys: [[UInt8]] = []
+        while !remaining.isExhausted, try rows.step() {
+            let key = rows.bytes(0)
+            keys.append(key)
+            remaining.subtract(KeyValue(key: key))
+        }
+        return keys
     }
 
     private static let rowsOfLease = "newest INDEXED BY newest_lease WHERE lease = ?3 AND lease <> 0"

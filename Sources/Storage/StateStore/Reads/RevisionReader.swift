@@ -88,10 +88,11 @@ package final class RevisionReader {
     // MARK: Leases
 
     /// The keys of a lease as last flushed, in order; nil if it has ended. Their index has no history, so this takes one transaction.
-    package func flushedKeys(ofLease id: Int64) throws(StorageError) -> [[UInt8]]? {
+    /// They are incomplete if they exhaust `remaining`.
+    package func flushedKeys(ofLease id: Int64, remaining: inout RangeLimit) throws(StorageError) -> [[UInt8]]? {
         try endRead()
         _ = try begin(reaching: 0)
-        return try rows.keys(ofLease: id)
+        return try rows.keys(ofLease: id, remaining: &remaining)
     }
 
     // MARK: History

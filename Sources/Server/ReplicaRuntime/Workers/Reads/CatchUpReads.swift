@@ -17,7 +17,7 @@ final class CatchUpReads: @unchecked Sendable {
         /// Reads past revisions for a group of unsynced watchers.
         case revisions(CatchUpQuery)
         /// Lists the keys of a large lease. All entries that were applied before the request are flushed.
-        case leaseKeys(Int64)
+        case leaseKeys(LeaseKeyQuery, below: RangeLimit)
     }
 
     private let pools: ReadPools
@@ -82,9 +82,11 @@ final class CatchUpReads: @unchecked Sendable {
                 }
                 return .changes(query, found.events, next: found.next, rest: found.rest)
             }
-        case .leaseKeys(let lease):
+        case .leaseKeys(let query, let limit):
             startScan { (file) throws(StorageError) in
-                .leaseKeys(LeaseKeyQuery(lease: lease, .all), try file.flushedKeys(ofLease: lease))
+                var remaining = limit
+                let keys = try file.flushedKeys(ofLease: query.lease, remaining: &remaining)
+                return remaining.isExhausted ? .tooManyLeaseKeys(query) : .leaseKeys(query, keys)
             }
         }
     }
