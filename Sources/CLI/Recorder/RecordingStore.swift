@@ -135,7 +135,8 @@ final class RecordingStore {
         for put in built.puts where put.lease != 0 && machine.seconds(ofLease: put.lease) == nil {
             try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
         }
-        machine.wantsPrevious = built.deletions > 0
+        // `deletedBytes` needs all previous values.
+        (machine.wantsPrevious, machine.maxResponseBytes) = (built.deletions > 0, .max)
         if case .mvcc(.success, let events, built.revision) = try apply(.operation(built.operation)),
             events.lazy.filter({ !$0.isDeletion }).map(\.state).elementsEqual(built.puts),
             machine.largeDeletions.reduce(Int64(events.count - built.puts.count), { $0 + $1.count }) == built.deletions

@@ -38,8 +38,11 @@ package struct MVCCEvent: Equatable, Sendable {
     /// The state after the change. For a deletion, only `key` and `modified` are meaningful.
     package var state: KeyValue
     package var isDeletion: Bool
-    /// The state before the change; nil if there was none, it has been compacted, or it was not requested.
+    /// The state before the change; nil if there was none, it has been compacted, or it was not loaded.
     package var previous: KeyValue?
+
+    /// Whether the key had a state before the change that `previous` does not show.
+    package var lacksPrevious: Bool { (isDeletion || state.version > 1) && previous == nil }
 
     package init(_ state: KeyValue, isDeletion: Bool = false, previous: KeyValue? = nil) {
         self.state = state

@@ -46,27 +46,31 @@ extension MVCCStore {
 
     /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as in etcd.
     private func txnError(of txn: Txn, _ branches: Branches) throws(Table.Failure) -> MVCCError? {
-        var (branches, rangeError) = (branches, MVCCError?.none)
-        return try putError(.txn(txn), &branches, &rangeError) ?? rangeError
+        var (branches, rangeError, keptBytes) = (branches, MVCCError?.none, 0)
+        return try putError(.txn(txn), &branches, &rangeError, &keptBytes) ?? rangeError
     }
 
     /// - Parameter rangeError: Receives the first error of a range in the chosen branches.
-    private func putError(_ operation: Operation, _ branches: inout Branches, _ rangeError: inout MVCCError?) throws(Table
-        .Failure) -> MVCCError?
-    {
+    private func putError(
+        _ operation: Operation, _ branches: inout Branches, _ rangeError: inout MVCCError?, _ keptBytes: inout Int
+    ) throws(Table.Failure) -> MVCCError? {
         switch operation {
         case .delete: return nil
         case .range(let request):
             rangeError = rangeError ?? readableRevisions.error(of: request)
             return nil
         case .put(let request):
-            if request.keepsValue || request.keepsLease, try table.state(of: request.key, at: nil, withValue: false) == nil {
-                return .keyNotFound
+            if request.keepsValue || request.keepsLease {
+                guard let old = try table.state(of: request.key, at: nil, withValue: request.keepsValue) else {
+                    return .keyNotFound
+                }
+                if request.keepsValue, keptBytes > maxKeptBytes { return .tooLarge }
+                keptBytes += old.value.count
             }
             return request.lease != 0 && table.grantedTTL(ofLease: request.lease) == nil ? .leaseNotFound : nil
         case .txn(let txn):
             for operation in branches.nextBranch(of: txn).operations {
-                if let error = try putError(operation, &branches, &rangeError) { return error }
+                if let error = try putError(operation, &branches, &rangeError, &keptBytes) { return error }
             }
             return nil
         }
@@ -135,7 +139,7 @@ extension MVCCStore {
             modified: changes.revision, version: (old?.version ?? 0) + 1,
             lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
         try table.put(state, over: old)
-        changes.events.append(MVCCEvent(state, previous: changes.wantsPrevious ? old : nil))
+        changes.addEvent(state, previous: old)
         guard reportsPrevious, let old else { return nil }
         changes.allowance.spend(bytes: old.bytes)
         return old
@@ -152,7 +156,6 @@ extension MVCCStore {
 
     mutating func delete(_ old: KeyValue, _ changes: inout Changes) throws(Table.Failure) {
         try table.delete(old, at: changes.revision)
-        let state = KeyValue(key: old.key, modified: changes.revision)
-        changes.events.append(MVCCEvent(state, isDeletion: true, previous: changes.wantsPrevious ? old : nil))
+        changes.addEvent(KeyValue(key: old.key, modified: changes.revision), isDeletion: true, previous: old)
     }
 }

@@ -11,6 +11,9 @@ package struct MVCCStore<Table: MVCCTable> {
     package private(set) var compacted: Int64
     /// The revisions that a restore skipped. They had other contents in the old cluster, so reads at them are rejected too.
     package let skipped: Range<Int64>
+    /// The size of the values that a transaction may keep (`keepsValue`) before its last one. They are all copied to memory.
+    /// It decides which entries are rejected, so it is part of the log's format.
+    package var maxKeptBytes = 16 << 20
 
     package init(table: Table, current: Int64 = 1, compacted: Int64 = 0, skipped: Range<Int64> = 0..<0) {
         self.table = table
@@ -51,11 +54,12 @@ package struct MVCCStore<Table: MVCCTable> {
     ///   - wantsPrevious: Whether events include the previous states, with values.
     ///   - wantsRanges: Whether a client waits for the response. If not, its ranges and previous states are skipped; they change
     ///     nothing.
-    ///   - maxResponseBytes: The response size limit.
+    ///   - maxResponseBytes: The limit for the response, and for the previous values of events. Later events have none.
     package mutating func apply(
         _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int = .max
     ) throws(Table.Failure) -> Applied {
-        var changes = Changes(revision: current + 1, wantsPrevious: wantsPrevious, wantsRanges: wantsRanges)
+        var changes = Changes(
+            revision: current + 1, previousBytesLeft: wantsPrevious ? maxResponseBytes : 0, wantsRanges: wantsRanges)
         switch command {
         case .operation(let operation):
             changes.allowance = ResponseAllowance(bytes: maxResponseBytes)
@@ -112,7 +116,7 @@ extension MVCCStore: Sendable where Table: Sendable {}
 struct Changes {
     /// The revision of the next change.
     var revision: Int64
-    let wantsPrevious: Bool
+    var previousBytesLeft: Int
     let wantsRanges: Bool
     var allowance = ResponseAllowance(bytes: .max)
     var events: [MVCCEvent] = []
@@ -120,4 +124,11 @@ struct Changes {
 
     /// Whether a key has changed at `revision`.
     var hasUsedRevision: Bool { events.last?.state.modified == revision || largeDeletions.last?.revision == revision }
+    /// Whether the next event includes the previous state.
+    var wantsPrevious: Bool { previousBytesLeft > 0 }
+
+    mutating func addEvent(_ state: KeyValue, isDeletion: Bool = false, previous: KeyValue?) {
+        events.append(MVCCEvent(state, isDeletion: isDeletion, previous: wantsPrevious ? previous : nil))
+        previousBytesLeft -= previous?.value.count ?? 0
+    }
 }

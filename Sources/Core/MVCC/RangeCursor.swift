@@ -132,7 +132,7 @@ struct RangeCursor {
 
 extension RangeRequest {
     /// Whether the response is the first or the last keys of the range, so that the scan can end at the limit.
-    fileprivate var isInKeyOrder: Bool { target == .key && minModified | maxModified | minCreated | maxCreated == 0 }
+    var isInKeyOrder: Bool { target == .key && minModified | maxModified | minCreated | maxCreated == 0 }
 
     fileprivate func matchesFilters(_ state: KeyValue) -> Bool {
         (minModified == 0 || state.modified >= minModified) && (maxModified == 0 || state.modified <= maxModified)

@@ -155,6 +155,8 @@ package enum MVCCError: Error, Equatable, Sendable {
     case keyNotFound
     case leaseNotFound
     case leaseExists
+    /// The transaction exceeds `MVCCStore.maxKeptBytes`.
+    case tooLarge
     /// The leader rejected the command because of a NOSPACE alarm.
     case noSpace
     /// The leader rejected the command because of a CORRUPT alarm.

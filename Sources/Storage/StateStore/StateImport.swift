@@ -86,6 +86,8 @@ package final class StateImport {
     package func skipIndex() { _ = tree.skipIndex() }
 
     package func apply(_ command: MVCCCommand) throws(StorageError) {
+        // etcd has no such limit.
+        keys.maxKeptBytes = .max
         _ = try keys.apply(command, wantsRanges: false)
         try flushIfFull()
     }

@@ -153,7 +153,10 @@ package final class V3Watches: ReplicaComponent {
             guard let first = events.first?.state.modified else { return }
             let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)
             var allowance = queue.delay < Self.overload.nanoseconds ? Int.max : Self.overload.watchers
+            // One entry loads only so many previous values. The history has the others.
+            let lacksPrevious = hub.counts.wantingPrevious > 0 && events.contains(where: \.lacksPrevious)
             hub.visitSynced(in: batch.keys) { [self] watcher in
+                if lacksPrevious, watcher.options.wantsPrevious { return markUnsynced(watcher, at: first) }
                 allowance -= 1
                 let isServed =
                     allowance >= 0 && watcher.stream.acceptsEvents && hub.send(batch.events(for: watcher), to: watcher, at: now)

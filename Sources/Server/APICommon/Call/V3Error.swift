@@ -121,6 +121,7 @@ extension V3Error {
         case .compacted: self = .compacted
         case .futureRevision: self.init(.outOfRange, "etcdserver: mvcc: required revision is a future revision")
         case .keyNotFound: self = .keyNotFound
+        case .tooLarge: self = .requestTooLarge
         case .leaseNotFound: self = .leaseNotFound
         case .leaseExists: self.init(.failedPrecondition, "etcdserver: lease already exists")
         case .noSpace: self = .noSpace

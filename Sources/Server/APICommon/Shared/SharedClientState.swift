@@ -16,6 +16,8 @@ package final class SharedClientState: Sendable {
     package let hashes = FairSemaphore(limit: 4, reserve: 4)
     /// Those that run together share one pass over the file.
     package let defragmentations = FairSemaphore(limit: 8, reserve: 8)
+    /// Writes with `ignore_value`.
+    package let valueCopies = FairSemaphore(limit: 16)
     package let traffic = TrafficMonitor()
     /// etcd's gateway sends all JSON calls over one gRPC connection, so `--max-concurrent-streams` covers them together.
     package let jsonCalls: FairSemaphore?

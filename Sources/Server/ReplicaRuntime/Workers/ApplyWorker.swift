@@ -71,6 +71,8 @@ final class ApplyWorker: @unchecked Sendable {
     private var bufferingSince: Int64?
     private var lastAppliedAt: Int64 = 0
     private var lastFlushAt: Int64 = 0
+    /// The size by which the outcomes that are not posted yet exceed their entries.
+    private var loadedBytes = 0
     /// Work that waits until the state database is flushed up to an index, in order.
     private var flushWaiters: [(upTo: Index, what: FlushWaiter)] = []
 
@@ -177,6 +179,7 @@ final class ApplyWorker: @unchecked Sendable {
         try resumeFlushWaiters(&messages)
         try catchUpReads.startScans(stateMachine)
         environment.mailbox.post(messages)
+        loadedBytes = 0
         catchUpReads.submitJobs()
         unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         waitForFlush()
@@ -387,7 +390,7 @@ final class ApplyWorker: @unchecked Sendable {
     /// A buffer exceeds its limits by at most one chunk, and each of a chunk's small changes may dirty a page.
     private static let chunkBytes = 256 << 10
 
-    /// Called between chunks. If the write buffer is full, starts a flush, posts the results so far and waits if flushing lags.
+    /// Called between batches. If the write buffer is full, starts a flush, posts the results so far and waits if flushing lags.
     private func flushIfFull(_ messages: inout [LoopMessage]) throws(StorageError) {
         guard flushPolicy.isFull else { return }
         try reader.endRead()
@@ -403,8 +406,7 @@ final class ApplyWorker: @unchecked Sendable {
         try reader.beginRead()
         if !flushPolicy.blocksApply { stateMachine.beginBatch() }
         var batch = AppliedBatchBuilder(capacity: min(entries.count, ApplyWorker.maxBatchResults))
-        var responseBytes = 0
-        var start = WallClock.monotonic
+        var (start, bufferedAtStart) = (WallClock.monotonic, stateMachine.bufferedBytes)
         func emitBatch() {
             let now = WallClock.monotonic
             let nanoseconds = UInt64(max(0, now - start))
@@ -416,22 +418,27 @@ final class ApplyWorker: @unchecked Sendable {
             let entryStart = WallClock.monotonic
             let outcome = try stateMachine.apply(entry)
             batch.add(entry, outcome, of: stateMachine, nanoseconds: WallClock.monotonic - entryStart)
-            responseBytes += outcome.responseBytes
-            // Backpressure: small entries can have large responses, which must not pile up ahead of the event loop.
-            if responseBytes > ApplyWorker.maxBatchResponseBytes {
+            if bufferingSince == nil { bufferingSince = entryStart }
+            loadedBytes += max(0, outcome.bytes - entry.payload.size)
+            // Small entries can load large values, which must pile up neither ahead of the event loop nor in the write buffer.
+            if loadedBytes > ApplyWorker.maxLoadedBytes || stateMachine.bufferedBytes - bufferedAtStart > ApplyWorker.maxGrowth {
+                unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
                 emitBatch()
-                postWithBackpressure(&messages, bytes: responseBytes)
-                responseBytes = 0
+                postWithBackpressure(&messages, bytes: exchange(&loadedBytes, with: 0))
+                try flushIfFull(&messages)
+                try reader.beginRead()
+                (start, bufferedAtStart) = (WallClock.monotonic, stateMachine.bufferedBytes)
             }
         }
         lastAppliedAt = WallClock.monotonic
-        if bufferingSince == nil { bufferingSince = lastAppliedAt }
         emitBatch()
     }
 
     /// The loop handles each batch without yielding.
     private static let maxBatchResults = 1000
-    private static let maxBatchResponseBytes = 1 << 20
+    private static let maxLoadedBytes = 1 << 20
+    /// The bytes by which the write buffer may grow before its size is checked again.
+    private static let maxGrowth = 4 << 20
 
     private func flushIfDue(isUrgent: Bool) {
         guard let since = bufferingSince, !stateMachine.isFlushing else { return }

@@ -88,6 +88,7 @@ struct TxnRequest {
     private(set) var writes: Bool
     /// Whether it contains a put, which is rejected when the store is out of space.
     private(set) var puts: Bool
+    private(set) var keepsValues: Bool
     /// The approximate memory of its operations, without their keys and values.
     let overheadBytes: Int
 
@@ -99,7 +100,7 @@ struct TxnRequest {
         txn = try Self.read(message, maxTxnOps: settings.maxTxnOps, depth: 0, &summary)
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
-        (writes, puts) = (summary.writes, summary.puts)
+        (writes, puts, keepsValues) = (summary.writes, summary.puts, summary.keepsValues)
         overheadBytes = 256 * (settings.maxTotalTxnOps - summary.operationsLeft)
         isSerializable = summary.ranges > 0 && summary.ranges == summary.serializable
     }
@@ -110,6 +111,7 @@ struct TxnRequest {
         var serializable = 0
         var writes = false
         var puts = false
+        var keepsValues = false
     }
 
     private static func read(_ message: ByteBuffer, maxTxnOps: Int, depth: Int, _ summary: inout Summary) throws(V3Error) -> Txn {
@@ -150,7 +152,9 @@ struct TxnRequest {
             return .range(request)
         case (2, let message)?:
             (summary.writes, summary.puts) = (true, true)
-            return .put(try KVRequests.put(message))
+            let request = try KVRequests.put(message)
+            if request.keepsValue { summary.keepsValues = true }
+            return .put(request)
         case (3, let message)?:
             summary.writes = true
             return .delete(try KVRequests.delete(message))

@@ -24,6 +24,7 @@ final class KVService {
         try context.authorizer.checkPermissions(of: caller, to: .put(request))
         try checkSize(message)
         try context.checkAlarms(adds: message.readableBytes)
+        if request.keepsValue { return copyValues(.put(request), caller, completion) }
         change(.put(request), caller, completion)
     }
 
@@ -105,7 +106,10 @@ final class KVService {
                 return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)
             }
             try checkSize(message)
+            // All other writes wait for these scans.
+            if request.txn.repeatsScans(moreThan: max(32, context.settings.maxTxnOps / 4)) { throw .tooManyOperations }
             try context.checkAlarms(adds: request.puts ? message.readableBytes : nil)
+            if request.keepsValues { return copyValues(.txn(request.txn), caller, completion) }
             change(.txn(request.txn), caller, completion)
         } catch {
             completion(.failure(error))
@@ -134,16 +138,28 @@ final class KVService {
         PagedRead(operation, context, caller, UnaryReadResponse(context, completion)).start(isSerializable: isSerializable)
     }
 
+    /// The size of a write with `ignore_value` is known only when it is applied, so few at a time may be past the check of the quota.
+    private func copyValues(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        caller.waitForTurn(at: context.shared.valueCopies, on: context.loop) { [self] permit in
+            do throws(V3Error) { try context.checkAlarms(adds: 0) } catch { return completion(.failure(error)) }
+            // The write outlives a client that gives up.
+            _ = propose(operation, caller) { result in withExtendedLifetime(permit) { completion(result) } }
+        }
+    }
+
     private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+        context.withdraw(propose(operation, caller, completion), onCancelOf: caller)
+    }
+
+    private func propose(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) -> RequestToken {
         context.noteRequest(operation, isReadOnly: false, by: caller)
-        let token = context.kv.propose(.operation(operation), client: caller.client) { [context] result in
+        return context.kv.propose(.operation(operation), client: caller.client) { [context] result in
             if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
             completion(
                 context.makeResponse(result) { outcome, header in
                     if case .operation(let result) = outcome { result.encoded(header) } else { ByteBuffer(header: header) }
                 })
         }
-        context.withdraw(token, onCancelOf: caller)
     }
 }
 

@@ -236,17 +236,24 @@ package final class BufferedNodeTable: NodeTable {
     }
 
     /// The latest time, at most `time`, by which roughly `count` nodes expire. Nodes with the same timestamp are not split. The
-    /// batch may be smaller or empty if TTLs were extended. Cheap regardless of how many nodes are due.
+    /// batch is smaller if values are large, and may be empty if TTLs were extended. Cheap regardless of how many nodes are due.
     package func endOfExpiryBatch(_ count: Int, upTo time: Int64) throws(StorageError) -> Int64 {
-        let end = min(time, try reader.expiration(number: count, from: expiredBefore) ?? time)
+        var end = min(time, try reader.expiration(number: count, from: expiredBefore) ?? time)
         var expirations: [Int64] = []
         for buffer in [active, frozen].compactMap({ $0 }) {
             for (_, bufferedExpiration) in buffer.expiring where bufferedExpiration >= expiredBefore && bufferedExpiration <= end
             { expirations.append(bufferedExpiration) }
         }
-        guard expirations.count > count else { return end }
-        expirations.sort()
-        return expirations[count - 1]
+        if expirations.count > count { end = expirations.sorted()[count - 1] }
+        var bytes = 0
+        for (path, expiration) in try due(at: end) {
+            try visitSubtree(path) { child, node in
+                bytes += 256 + node.value.count
+                return bytes <= Self.maxSmallSubtreeBytes && (node.isDirectory || child != path)
+            }
+            if bytes > Self.maxSmallSubtreeBytes { return expiration }
+        }
+        return end
     }
 
     // MARK: Write buffers

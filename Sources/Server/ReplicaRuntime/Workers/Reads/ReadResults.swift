@@ -1,6 +1,7 @@
 import Codec
 import MVCC
 import ReplicaCore
+import V2Store
 
 /// The results that one thread of a `ReadPool` has collected, so that each event loop is woken once for all of its own.
 struct ReadResults {
@@ -73,9 +74,16 @@ extension LoopMessage {
 }
 
 extension AppliedOutcome {
-    /// The approximate memory of the ranges and previous states that it reports to a client.
-    var responseBytes: Int {
-        if case .mvcc(.success(.operation(let result)), _, _) = self { result.bytes } else { 0 }
+    /// The approximate memory of the keys and values in its response and its events.
+    var bytes: Int {
+        switch self {
+        case .event(let event): return event.previous?.value.count ?? 0
+        case .expired(let events): return events.reduce(0) { $0 + ($1.previous?.value.count ?? 0) }
+        case .mvcc(let outcome, let events, _):
+            let response = if case .success(.operation(let result)) = outcome { result.bytes } else { 0 }
+            return events.reduce(response) { $0 + $1.state.key.count + $1.state.value.count + ($1.previous?.value.count ?? 0) }
+        default: return 0
+        }
     }
 }
 
