@@ -37,6 +37,40 @@ struct ResponseLimitTests {
         }
     }
 
+    @Test func eventsBeyondTheLimitLackPreviousValues() {
+        let puts = (1...10).map { (key: UInt8) in Operation.put(PutRequest(key: [key], value: [])) }
+        let deletes = (1...10).map { (key: UInt8) in Operation.delete(DeleteRequest(KeyRange([key]))) }
+        for operations in [puts, deletes] {
+            var store = store
+            let events = store.apply(.operation(.txn(Txn(success: operations))), wantsPrevious: true, maxResponseBytes: 2500)
+                .events
+            #expect(events.map(\.lacksPrevious) == (1...10).map { $0 > 3 })
+        }
+    }
+
+    @Test func transactionThatKeepsTooMuchChangesNothing() {
+        let puts = (1...2).map { (key: UInt8) -> Operation in
+            var put = PutRequest(key: [key], value: [])
+            put.keepsValue = true
+            return .txn(Txn(success: [.put(put)]))
+        }
+        var limited = store
+        limited.maxKeptBytes = 999
+        #expect(limited.run(.txn(Txn(success: puts))) == .failure(.tooLarge))
+        #expect(limited.table == store.table)
+        #expect(limited.run(puts[0]) == .success(.txn(succeeded: true, [.put(previous: nil)])))
+    }
+
+    @Test func onlyOverlappingRangesCountAsRepeatedScans() {
+        func repeats(_ operations: [Operation]) -> Bool { Txn(failure: operations).repeatsScans(moreThan: 2) }
+        func compare(_ range: KeyRange) -> Operation { .txn(Txn(compares: [Compare(range, .equal, .value([]))])) }
+        let adjacent = (1...100).map { (key: UInt8) in compare(KeyRange([key], .before([key + 1]))) }
+        #expect(!repeats(adjacent + adjacent))
+        #expect(repeats(adjacent + [.range(RangeRequest(Self.all)), .delete("a", to: "b")]))
+        #expect(!repeats(Array(repeating: compare(KeyRange([1])), count: 32)))
+        #expect(repeats(Array(repeating: compare(KeyRange([1])), count: 33)))
+    }
+
     @Test func compareSeesKeysBeyondFirstChunk() {
         var store = MVCCStore(table: MemoryMVCCTable())
         let large = [UInt8](repeating: 1, count: 2 << 20)

@@ -348,6 +348,35 @@ async def cancelled_watches():
         assert metric("etclite_client_buffered_bytes") > 300_000
 
 
+async def all_at_once(verb, credentials, requests):
+    _, channel = await connect(Channel(reads=True))
+    calls = [channel.start(verb, path, credentials, body) for path, body in requests]
+    assert await until(lambda: all(call.end for call in calls))
+    return calls
+
+
+async def old_values():
+    """Small writes replace values that together exceed the member's memory, while a watch asks for previous values."""
+    keys = [b"/u/old/%d" % number for number in range(200)]
+    for key in keys:
+        http("POST", "/v3/kv/put", {"key": key, "value": bytes(1_400_000)}, TOKENS["role"])
+    _, channel = await connect(Channel(reads=True))
+    watch = channel.start("GRPC", "/etcdserverpb.Watch/Watch", TOKENS["role"], framed({"1": {"1": keys[-1], "6": 1}}), ends=False)
+    assert await until(lambda: watch.size)
+    keep = {"2": [{"2": {"1": key, "5": 1}} for key in keys[:128]]}
+    scan = {"1": [{"3": "/u/", "64": "/u0"}] * 33, "2": {"2": {"1": "/u/x"}}}
+    calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Txn", framed(txn)) for txn in (keep, scan)])
+    assert not any(call.size for call in calls), "a transaction was not rejected"
+    calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Put", framed({"1": key})) for key in keys])
+    assert all(call.size for call in calls) and await until(lambda: watch.size > 1_400_000)
+
+
+async def kept_values():
+    calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Put", framed({"1": "/u/large/a", "5": 1}))] * 200)
+    applied = sum(bool(call.size) for call in calls)
+    assert 16 < applied < 100, f"{applied} MB were written under a quota of 32 MiB"
+
+
 async def guessed_password():
     """The right password is cached, and still must not overtake the wrong ones."""
     _, channel = await connect(Channel(reads=True))
@@ -364,6 +393,7 @@ async def guessed_password():
 
 SCENARIOS = {scenario.__name__: scenario for scenario in [
     every_route, unread_responses, long_keys, long_tokens, pipelined_requests, cancelled_watches, guessed_password,
+    old_values, kept_values,
 ]}
 
 
@@ -423,6 +453,7 @@ def start_member(cleanup):
     flags += ["--listen-peer-urls", f"http://127.0.0.1:{PEER_PORT}", "--auth-token-ttl=3600"]
     # Writes are applied in the order of their arrival. This lengthens their timeout, so that the result does not depend on the CPU.
     flags += ["--election-timeout=50000"]
+    flags += [f"--quota-backend-bytes={32 << 20}"] if SCENARIO == "kept_values" else []
     flags += [] if cgroup else [f"--memory-budget={LIMIT // 2}"]
     member = subprocess.Popen([PROGRAM] + flags, stderr=open(DIRECTORY + "/log", "w"), preexec_fn=confine)
     cleanup.callback(member.wait)

@@ -30,6 +30,10 @@ struct RouteFloodTests {
     @Test(arguments: ["unread_responses", "long_keys", "long_tokens", "pipelined_requests", "cancelled_watches"])
     func clientHoldsNoMemoryOutsideTheBudget(scenario: String) throws { try run([scenario]) }
 
+    @Test func smallWritesOverLargeValuesTakeBoundedMemory() throws { try run(["old_values"]) }
+
+    @Test func putsThatKeepTheirValueStopAtTheQuota() throws { try run(["kept_values"]) }
+
     @Test func rightPasswordWaitsBehindTheGuessesOfItsHost() throws { try run(["guessed_password"]) }
 
     private func run(_ scenario: [String]) throws {

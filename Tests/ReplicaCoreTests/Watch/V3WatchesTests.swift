@@ -130,6 +130,21 @@ struct V3WatchesTests {
         #expect(fixture.runSlices() > 1 && watches.counts.watches == 0)
     }
 
+    @Test func watcherReadsMissingPreviousValuesFromTheHistory() throws {
+        var options = MVCCWatch(id: 1, range: KeyRange(Array("/k".utf8)))
+        options.wantsPrevious = true
+        watches.add(options, to: stream)
+        try respond(upTo: 10)
+        openSynced(2...2)
+        #expect(watches.counts.unsynced == 0)
+        var update = event(11)
+        update.state.version = 2
+        fixture.apply(
+            [.mvcc(.success(.operation(.put(previous: nil))), events: [update], revision: 11)], deletions: [], revisions: (11, 5))
+        #expect(sink.calls == ["events 2: 11"])
+        #expect(try takeQuery().from == 11)
+    }
+
     @Test func fanOutThatFallsBehindContinuesFromTheHistory() throws {
         openSynced(1...3000)
         for revision: Int64 in 11...13 { apply(revision...revision) }

@@ -1,4 +1,5 @@
 import Codec
+import MVCC
 import Raft
 import StateStore
 import TestSupport
@@ -124,6 +125,26 @@ struct BoundedWorkTests {
         try fixture.flush()
         #expect(try fixture.reader.earliestExpiration() == start + 1_000_000)
         #expect(try fixture.stateMachine.tree.table.endOfExpiryBatch(20, upTo: now) == now)
+    }
+
+    @Test(arguments: [false, true]) func expirationBatchEndsAfterLargeValues(isFlushed: Bool) throws {
+        let value = String(repeating: "v", count: 1_000_000)
+        for number: Int64 in 1...8 { try set(TreePath("/k\(number)"), value, expiration: Self.second + number) }
+        if isFlushed { try fixture.flush() }
+        #expect(try fixture.stateMachine.tree.table.endOfExpiryBatch(20, upTo: 2 * Self.second) == Self.second + 5)
+    }
+
+    @Test func importAppliesTransactionThatKeepsMoreThanTheLimit() throws {
+        let new = try StateImport(directory.file("new.db"))
+        var txn = Txn()
+        for key: UInt8 in 1...20 {
+            try new.apply(.operation(.put(PutRequest(key: [key], value: [UInt8](repeating: key, count: 1 << 20)))))
+            var put = PutRequest(key: [key], value: [])
+            put.keepsValue = true
+            txn.success.append(.put(put))
+        }
+        try new.apply(.operation(.txn(txn)))
+        #expect(new.revision == 22)
     }
 
     @Test("A history search stops at its limit, which does not count buffered events")
