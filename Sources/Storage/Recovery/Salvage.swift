@@ -80,11 +80,16 @@ private struct Source {
         let marker = CorruptionMarker(in: directory)
         file = marker.stateDatabase ?? directory.stateDatabase
         if marker.isDiverged { problems.append("this member's state differed from the majority's, so any key may be wrong") }
-        do { log = try DirectoryReader.logOnly(directory) } catch {
+        var readError: StorageError?
+        do { log = try DirectoryReader.logOnly(directory) { readError = $0 } } catch {
             problems.append("the log is unreadable, so the last writes may be missing: \(error)")
         }
         do { try openHistory(directory, progress) } catch { notices.append("the history is not used: \(error)") }
         canReplay = canReplay || log?.compactionPoint == .origin
+        if let readError {
+            problems.append("the end of the log cannot be verified, so the last writes may be missing: \(readError)")
+            canReplay = false
+        }
         if let log, MarkerFile.recording.exists(in: directory), (try? log.last()) != log.confirmed {
             (confirmed, canReplay) = (log.confirmed, false)
             notices.append("the unconfirmed changes after index \(log.confirmed) are omitted")

@@ -66,7 +66,7 @@ package final class StateWriter {
     package convenience init(
         _ path: String, maxV2Events: Int, wal: WALFile.Verdict? = nil, willVerify: (Doubt) -> Void = { _ in }
     ) throws(StorageError) {
-        let verdict = if let wal { wal } else { try WALFile.inspect(path + "-wal", afterPowerLoss: false) }
+        let verdict = if let wal { wal } else { try WALFile.inspect(ofState: path) }
         var probe: Connection?
         defer { probe?.close() }
         if let doubt = StateWriter.findDoubt(about: path, wal: verdict, probe: &probe) {

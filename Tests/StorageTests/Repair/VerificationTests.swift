@@ -149,6 +149,18 @@ struct DataDirectoryTests {
         for name in [log + "-wal", LogFiles.endMarkerPath(of: log)] { try FileOperations.makeDirectories(name + "/entry") }
         #expect(throws: StorageError.self) { try WALFile.inspect(log + "-wal") }
         #expect(throws: StorageError.self) { try LogFiles.readEndMarker(of: log) }
+        #expect(try WALFile.inspect(ofState: log).isCorrupted)
+    }
+
+    @Test func logWithUnreadableEndMarkerOpensOnlyForSalvage() throws {
+        let files = DataDirectory(path: path)
+        try FileOperations.makeDirectories(files.member)
+        try LogStore.create(files.log, identity: Identity(member: MemberID(1), cluster: ClusterID(1), origin: "test"))
+        try FileOperations.makeDirectories(LogFiles.endMarkerPath(of: files.log) + "/entry")
+        #expect(throws: StorageError.self) { try DirectoryReader.logOnly(files) }
+        var errors = 0
+        _ = try DirectoryReader.logOnly(files) { _ in errors += 1 }
+        #expect(errors == 1)
     }
 
     @Test func fullDiskWithoutBallastIsReportedAsFull() throws {

@@ -61,7 +61,7 @@ struct OpenedStores: @unchecked Sendable {
                     "it is missing, and the log no longer reaches back to its first entry"
             )
         }
-        let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
+        let wal = try WALFile.inspect(ofState: directory.stateDatabase)
         let stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: configuration.maxV2Events, wal: wal) { _ in
             logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
         }

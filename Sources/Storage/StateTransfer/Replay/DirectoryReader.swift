@@ -26,7 +26,8 @@ package final class DirectoryReader {
             FileOperations.kind(directory.stateDatabase) == nil
             ? nil : try directory.openReadOnly(directory.stateDatabase, Schema.state)
         let endMarker = try directory.logEndMarker()
-        try self.init(directory, stateConnection: connection, logConnection: DirectoryReader.openLog(directory))
+        try DirectoryReader.inspectWAL(directory)
+        try self.init(directory, stateConnection: connection, logConnection: directory.openReadOnly(directory.log, Schema.log))
         try LogEndMarker.require(endMarker, isReachedBy: log)
     }
 
@@ -61,16 +62,13 @@ package final class DirectoryReader {
         committed = try log.knownCommitIndex(stored: stored)
     }
 
-    static func openLog(_ directory: DataDirectory) throws(StorageError) -> Connection {
+    /// Must precede opening the log.
+    private static func inspectWAL(_ directory: DataDirectory) throws(StorageError) {
+        let wal = directory.log + "-wal"
         // While a server writes, the end of the WAL changes, and the shared WAL index determines what is committed.
-        if case .unlocked = directory.lockHolder {
-            let wal = directory.log + "-wal"
-            if FileOperations.kind(wal) != nil {
-                try FileOperations.requireFile(wal, followLinks: false)
-                _ = try LogFiles.frames(inWALOf: directory.log)
-            }
-        }
-        return try directory.openReadOnly(directory.log, Schema.log)
+        guard directory.lockHolder == .unlocked, FileOperations.kind(wal) != nil else { return }
+        try FileOperations.requireFile(wal, followLinks: false)
+        _ = try LogFiles.frames(inWALOf: directory.log)
     }
 
     package var uncommittedTail: UncommittedTail? { UncommittedTail(committed: committed, last: tail.position.index) }
@@ -100,9 +98,19 @@ package final class DirectoryReader {
 
 extension DirectoryReader {
     /// Opens only the log, regardless of the condition of the state database.
-    package static func logOnly(_ directory: DataDirectory) throws(StorageError) -> LogContents {
-        let endMarker = try directory.logEndMarker()
-        let log = try LogContents(openLog(directory))
+    ///
+    /// - Parameter onReadError: If set, an error from reading the end marker or inspecting the WAL is reported there instead.
+    package static func logOnly(_ directory: DataDirectory, onReadError: ((StorageError) -> Void)? = nil) throws(StorageError)
+        -> LogContents
+    {
+        func tolerate(_ error: StorageError) throws(StorageError) {
+            guard case .failed = error, let onReadError else { throw error }
+            onReadError(error)
+        }
+        var endMarker: [UInt8] = []
+        do { endMarker = try directory.logEndMarker() } catch { try tolerate(error) }
+        do { try inspectWAL(directory) } catch { try tolerate(error) }
+        let log = try LogContents(directory.openReadOnly(directory.log, Schema.log))
         try log.requireHardState(consistentWith: log.verifiedTail(rows: LogStore.quickCheckRows))
         try LogEndMarker.require(endMarker, isReachedBy: log)
         return log

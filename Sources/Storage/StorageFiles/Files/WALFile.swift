@@ -60,6 +60,15 @@ package enum WALFile {
         return verdict
     }
 
+    /// Inspects the WAL of a state database that is about to be opened for writing. A read error counts as corruption, so that the
+    /// WAL is emptied or the member heals: the log has its changes.
+    package static func inspect(ofState database: String) throws(StorageError) -> Verdict {
+        do { return try inspect(database + "-wal", afterPowerLoss: false) } catch {
+            guard case .failed(let reason) = error else { throw error }
+            return .corrupted(location: "the file", reason: reason)
+        }
+    }
+
     /// The end of the frames that SQLite accepts; nil without a valid header.
     ///
     /// - Parameter verdict: The result of `inspect`, which may save reading the frames again.
@@ -204,7 +213,9 @@ package enum WALFile {
                 return files.read(path, offset, count).flatMap { $0.count == count ? $0 : nil }
             }
             if offset < start || offset + count > start + block.count {
-                do { block = try WALFile.read(descriptor, offset, max(count, readAheadBytes), of: path) } catch {
+                // A bad sector further on must not hide the frames before it from a salvage.
+                let ahead = readAheadBytes > count ? try? WALFile.read(descriptor, offset, readAheadBytes, of: path) : nil
+                do { block = if let ahead { ahead } else { try WALFile.read(descriptor, offset, count, of: path) } } catch {
                     failure = error
                     return nil
                 }

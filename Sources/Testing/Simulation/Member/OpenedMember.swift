@@ -29,7 +29,7 @@ struct OpenedMember {
             throw .corrupted(
                 file: directory.stateDatabase, location: "the file", reason: "it is missing, and the log has been compacted")
         }
-        let wal = try WALFile.inspect(directory.stateDatabase + "-wal", afterPowerLoss: false)
+        let wal = try WALFile.inspect(ofState: directory.stateDatabase)
         var doubt: StateWriter.Doubt?
         let hadMarker = FileOperations.size(directory.stateDatabase + "-checkpoint") ?? 0 > 0
         stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: World.maxV2Events, wal: wal) { doubt = $0 }
