@@ -119,8 +119,7 @@ private struct Listing {
         }
         let listed = SegmentCatalog(directory: path).list()
         if let failure = listed.failure { throw failure }
-        unreadable += listed.unreadable.map { .init(file: $0.file, error: $0.error) }
-        self.init(path, segments: listed.segments, bases: bases, unreadable: unreadable)
+        self.init(path, segments: listed.segments, bases: bases, unreadable: unreadable + listed.unreadable)
     }
 
     init(

@@ -118,14 +118,11 @@ package final class Segment {
 
     /// The recorded states, in order.
     package func marks() throws(StorageError) -> [StateMark] {
-        var marks: [StateMark?] = []
-        try connection.forEachRow("SELECT * FROM states WHERE \"index\" <= \(header.end.index) ORDER BY 1") {
-            marks.append(Segment.mark($0, 0))
+        let rows = try connection.prepare("SELECT * FROM states WHERE \"index\" <= \(header.end.index) ORDER BY 1")
+        return try rows.mapRows { (row) throws(StorageError) in
+            if let mark = Segment.mark(row, 0) { return mark }
+            throw Segment.corruption(connection, "table states", "a value is out of range")
         }
-        guard !marks.contains(nil) else {
-            throw .corrupted(file: connection.path, location: "table states", reason: "a value is out of range")
-        }
-        return marks.compactMap { $0 }
     }
 
     /// Returns consecutive entries after `start`, up to `end` or the limit. Both indexes must lie within the segment.
@@ -168,24 +165,20 @@ package final class Segment {
     func times(after start: UInt64, upTo end: UInt64, where condition: String = "1") throws(StorageError)
         -> [(index: UInt64, time: Int64)]
     {
-        var times: [(index: UInt64, time: Int64)] = []
-        try connection.forEachRow(
+        try connection.prepare(
             """
             SELECT "index", time FROM log WHERE "index" > \(start) AND "index" <= \(end) AND \(condition) ORDER BY 1
             """
-        ) { times.append((UInt64(clamping: $0.integer(0)), $0.integer(1))) }
-        return times
+        ).mapRows { (UInt64(clamping: $0.integer(0)), $0.integer(1)) }
     }
 
     func clockSteps(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [ClockStep] {
-        var steps: [ClockStep] = []
-        for (index, _) in try times(after: start, upTo: end, where: "kind = \(EntryKind.clock.rawValue)") {
+        try times(after: start, upTo: end, where: "kind = \(EntryKind.clock.rawValue)").map { (index, _) throws(StorageError) in
             guard let entry = try entries(after: max(index, 1) - 1, upTo: index).first?.entry, let step = ClockStep(entry) else {
                 throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is invalid")
             }
-            steps.append(step)
+            return step
         }
-        return steps
     }
 
     /// The first entry after `start` that reaches a v3 revision or a v2 index.
@@ -353,5 +346,46 @@ package final class Segment {
         case .v2: (state.isDirectory, state.expiration) = (row.integer(first + 2) != 0, row.optionalInteger(first + 3))
         }
         return state.expiration == nil ? state : state.with(ttlClockOffset: CommandCodec.ttlClockOffset(inOptions: row.bytes(18)))
+    }
+}
+
+extension HistoryWriter {
+    /// Closes a segment that is no longer written: rolls back an unfinished transaction, indexes the keys, and gives the file its
+    /// final name. It can be repeated after a crash.
+    ///
+    /// - Returns: The new name; nil if the segment was empty and has been removed.
+    package static func close(_ file: HistoryFile, in directory: String) throws(StorageError) -> HistoryFile? {
+        let path = directory + "/" + file.name
+        let connection = try Connection(path, as: .segmentWriter)
+        defer { connection.close() }
+        guard let segment = try Segment(connection, file) else {
+            connection.close()
+            for suffix in ["", "-journal"] { try FileOperations.remove(path + suffix) }
+            return nil
+        }
+        if !segment.hasKeyIndex { try addKeyIndex(connection) }
+        connection.close()
+        Failpoint.hit("history.before-rename")
+        let closed = HistoryFile(.segment(first: file.start + 1, last: segment.header.end.index), member: file.member)
+        try FileOperations.remove(path + "-journal")
+        try FileOperations.rename(path, to: directory + "/" + closed.name)
+        return closed
+    }
+
+    /// The index only makes queries faster. If a sqlite3 shell holds a lock or the disk is full, the segment goes without it, so
+    /// that archiving continues.
+    private static func addKeyIndex(_ connection: Connection) throws(StorageError) {
+        do {
+            try connection.execute("BEGIN EXCLUSIVE; \(SegmentWriter.keyIndexSQL)")
+            Failpoint.hit("history.before-index-commit")
+            try connection.execute("COMMIT")
+        } catch {
+            connection.rollBack()
+            switch error {
+            // The journal is removed next. A read fails unless it has been rolled back.
+            case .locked, .diskFull: try connection.execute("SELECT 1 FROM segment")
+            default: throw error
+            }
+        }
     }
 }

@@ -53,7 +53,7 @@ package final class SegmentCatalog {
     package struct Listing: Sendable {
         /// Ordered by their first index.
         package var segments: [Item] = []
-        package var unreadable: [(file: HistoryFile, error: StorageError)] = []
+        package var unreadable: [HistoryDirectory.UnreadableFile] = []
         /// Set if the directory itself could not be read.
         package var failure: StorageError?
     }
@@ -89,7 +89,7 @@ package final class SegmentCatalog {
                 listing.segments.append(Item(directory: directory, header: header))
             } catch {
                 let isPresent = !FileOperations.isAbsent(directory + "/" + file.name)
-                if isPresent { listing.unreadable.append((file, error)) }
+                if isPresent { listing.unreadable.append(.init(file: file, error: error)) }
             }
         }
         closed = stillClosed

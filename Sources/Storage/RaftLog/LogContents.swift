@@ -162,6 +162,16 @@ package struct LogContents {
                 proposer: Proposer(
                     member: MemberID(UInt64(bitPattern: row.integer(11))), run: UInt64(bitPattern: row.integer(12)))))
     }
+
+    package func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
+        let row = try connection.prepare("SELECT \"index\", term, state_hash FROM install")
+        defer { row.reset() }
+        guard try row.step() else { return nil }
+        guard let position = row.position else {
+            throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
+        }
+        return LogStore.Installation(position: position, stateHash: row.text(2))
+    }
 }
 
 /// The queries that initialize the Raft core from a stored log.

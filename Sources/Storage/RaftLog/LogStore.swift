@@ -464,7 +464,7 @@ extension LogStore {
         let end = try deleteRows(after: start, before: min(last, start + Self.compactionStepRows), shouldStop)
         let link = try contents.link(at: Index(end))
         try LogStore.recordCompactionPoint(link, connection)
-        try deleteRows(upTo: end)
+        try deletePrefix.run(with: Int64(bitPattern: end))
         try connection.execute(
             "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
         Failpoint.hit("log.cut.before-commit")
@@ -483,15 +483,10 @@ extension LogStore {
         var next = start + 1
         while next < limit {
             next = min(limit, next + min(next - start, Self.maxBatchRows))
-            try deleteRows(upTo: next - 1)
+            try deletePrefix.run(with: Int64(bitPattern: next - 1))
             if shouldStop(try (connection.freePageCount() - freeBefore) * pageBytes) { break }
         }
         return next
-    }
-
-    private func deleteRows(upTo index: UInt64) throws(StorageError) {
-        try deletePrefix.bind(1, Int64(bitPattern: index))
-        try deletePrefix.run()
     }
 }
 
@@ -609,18 +604,6 @@ extension LogStore {
     }
 }
 
-extension LogContents {
-    package func pendingInstallation() throws(StorageError) -> LogStore.Installation? {
-        let row = try connection.prepare("SELECT \"index\", term, state_hash FROM install")
-        defer { row.reset() }
-        guard try row.step() else { return nil }
-        guard let position = row.position else {
-            throw .corrupted(file: connection.path, location: "table install", reason: "a number is out of range")
-        }
-        return LogStore.Installation(position: position, stateHash: row.text(2))
-    }
-}
-
 /// One change in a log transaction, applied in this order: the hard state, the truncation, the entries.
 package struct LogChange: Sendable {
     package var hardState: HardState?
@@ -650,8 +633,7 @@ extension LogStore {
 
     /// Removes the entries from `first` on, and returns the link of the new last entry. Requires an open transaction.
     private func truncate(from first: Index) throws(StorageError) -> ChainLink {
-        try deleteTail.bind(1, Int64(bitPattern: first.value))
-        try deleteTail.run()
+        try deleteTail.run(with: Int64(bitPattern: first.value))
         Failpoint.hit("log.truncate.deleted")
         let last = first.previous
         if last == compactionPoint.position.index { return compactionPoint }

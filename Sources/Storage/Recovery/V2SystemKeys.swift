@@ -73,14 +73,12 @@ struct V2SystemKeys {
     private func records<Stored: Decodable, Record>(in directory: String, _ convert: (AuthName, Stored) -> Record)
         throws(StorageError) -> [Record]
     {
-        var records: [Record] = []
-        for path in tree.table.children(of: TreePath(directory)).map(\.path) {
-            guard let stored = try? CheckedJSON.decode(Stored.self, from: tree.table.node(at: path)?.value ?? []) else {
+        try tree.table.children(of: TreePath(directory)).map { (path, node) throws(StorageError) in
+            guard let stored = try? CheckedJSON.decode(Stored.self, from: node.value) else {
                 throw Self.invalid(path.text)
             }
-            records.append(convert(AuthName(path.name), stored))
+            return convert(AuthName(path.name), stored)
         }
-        return records
     }
 
     private static func invalid(_ path: String) -> StorageError {

@@ -62,6 +62,13 @@ package final class Connection {
 
     deinit { close() }
 
+    /// Opens a file, runs one or more statements, and closes it.
+    package static func execute(_ sql: String, in path: String, as profile: ConnectionProfile) throws(StorageError) {
+        let connection = try Connection(path, as: profile)
+        defer { connection.close() }
+        try connection.execute(sql)
+    }
+
     /// Closes the connection; no statement may be used afterwards. After a checkpoint, a writer leaves an empty WAL that keeps
     /// its file size.
     package func close() {

@@ -99,6 +99,12 @@ package final class Statement {
     /// Runs a statement that returns no row.
     package func run() throws(StorageError) { while try step() {} }
 
+    /// Runs a statement that has one parameter.
+    package func run(with value: Int64) throws(StorageError) {
+        try bind(1, value)
+        try run()
+    }
+
     /// Binds `values` to the parameters in order, and runs the statement. It allocates, so it is not for the rows of keys.
     package func run(_ values: [SQLValue]) throws(StorageError) {
         for (position, value) in zip(Int32(1)..., values) {

@@ -1,3 +1,4 @@
+import History
 import Members
 import Raft
 import V2Store
@@ -32,4 +33,37 @@ package struct StateMetadata: Equatable, Sendable {
         self.hash = hash
         self.clusterVersion = clusterVersion
     }
+}
+
+/// The sum of all `etclitectl forget` commands so far. It is part of the replicated state, so a snapshot carries it too.
+package struct Forgetting: Equatable, Sendable {
+    /// The log index of the last command; 0 if there was none.
+    package var entry: UInt64
+    /// The last entry that no member may keep.
+    package var upTo: UInt64
+
+    package init(entry: UInt64 = 0, upTo: UInt64 = 0) { (self.entry, self.upTo) = (entry, upTo) }
+}
+
+/// A fingerprint of the state after one log entry. It links segments and base snapshots, and replay must reproduce it.
+package struct StateMark: Equatable, Sendable {
+    package var position: HistoryPosition
+    package var term: Term
+    package var hash: StateHash
+
+    package init(position: HistoryPosition, term: Term, hash: StateHash) {
+        (self.position, self.term, self.hash) = (position, term, hash)
+    }
+
+    /// - Precondition: `state.hash` is exact (`StateMachine.isHashStale` is false).
+    package init(_ state: StateMetadata) {
+        let position = HistoryPosition(
+            index: state.applied.index.value, time: state.time, revision: state.revisions.current, keysIndex: state.keysIndex)
+        self.init(position: position, term: state.applied.term, hash: state.hash)
+    }
+
+    /// The state of a new cluster.
+    package static let origin = StateMark(StateMetadata())
+
+    package var index: UInt64 { position.index }
 }

@@ -23,7 +23,7 @@ package final class StateReader {
     private var isInTransaction = false
     /// The number of the file's last migration when it was opened.
     package let schema: Int
-    /// The columns that `node(_:_:)` decodes.
+    /// The columns that `node(_:)` decodes.
     let nodeColumns = "dir, \(ValueLog.expression("value")), created, modified, expiration"
     let mvcc: MVCCReader
 
@@ -103,7 +103,7 @@ package final class StateReader {
         try selectNode.bind(2, text: path.bytes[(slash + 1)...])
         guard try selectNode.step() else { return nil }
         defer { selectNode.reset() }
-        return try node(selectNode, 0)
+        return try node(selectNode)
     }
 
     /// Up to `count` paths after `path`, ordered by parent and name. An empty path starts at the beginning.
@@ -112,12 +112,7 @@ package final class StateReader {
         try selectPathsAfter.bind(1, text: path[..<slash])
         try selectPathsAfter.bind(2, text: path[slash...].dropFirst())
         try selectPathsAfter.bind(3, Int64(count))
-        defer { selectPathsAfter.reset() }
-        var paths: [[UInt8]] = []
-        while try selectPathsAfter.step() {
-            paths.append(selectPathsAfter.bytes(0) + [UInt8(ascii: "/")] + selectPathsAfter.bytes(1))
-        }
-        return paths
+        return try selectPathsAfter.mapRows { $0.bytes(0) + [UInt8(ascii: "/")] + $0.bytes(1) }
     }
 
     /// The children ordered by name; nil if they exceed the budget.
@@ -139,7 +134,7 @@ package final class StateReader {
         try selectChildren.bind(1, text: path.bytes)
         defer { selectChildren.reset() }
         while try selectChildren.step() {
-            guard body(path.child(selectChildren.bytes(5)), try node(selectChildren, 0)) else { return }
+            guard body(path.child(selectChildren.bytes(5)), try node(selectChildren)) else { return }
         }
     }
 
@@ -153,7 +148,7 @@ package final class StateReader {
             """)
         defer { rows.reset() }
         try rows.bind(subtree: path)
-        while try rows.step() { try body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows, 0)) }
+        while try rows.step() { try body(TreePath(clean: rows.bytes(5)).child(rows.bytes(6)), try node(rows)) }
     }
 
     /// Whether any direct child satisfies `exists`. Stops at the first match.
@@ -226,7 +221,7 @@ package final class StateReader {
         defer { rows.reset() }
         while try rows.step() {
             let path = TreePath(clean: rows.bytes(5)).child(rows.bytes(6))
-            let node = try self.node(rows, 0)
+            let node = try self.node(rows)
             guard try body(path, node) else { return }
         }
     }
@@ -351,15 +346,14 @@ package final class StateReader {
         return try row.step() ? (0..<columns).map { row.integer($0) } : []
     }
 
-    /// Decodes `nodeColumns`, starting at column `first`.
-    func node(_ row: Statement, _ first: Int32) throws(StorageError) -> TreeNode {
-        if row.isNull(first + 1) {
+    /// Decodes a row that begins with `nodeColumns`.
+    func node(_ row: Statement) throws(StorageError) -> TreeNode {
+        if row.isNull(1) {
             throw ValueLog.missingValueError(connection.path)
         }
         return TreeNode(
-            isDirectory: row.integer(first) != 0, value: row.bytes(first + 1),
-            created: UInt64(bitPattern: row.integer(first + 2)), modified: UInt64(bitPattern: row.integer(first + 3)),
-            expiration: row.optionalInteger(first + 4))
+            isDirectory: row.integer(0) != 0, value: row.bytes(1), created: UInt64(bitPattern: row.integer(2)),
+            modified: UInt64(bitPattern: row.integer(3)), expiration: row.optionalInteger(4))
     }
 
     private static func event(_ row: Statement) -> Event? {
@@ -377,6 +371,49 @@ package final class StateReader {
         return Event(
             action, index: index, path: TreePath(clean: row.bytes(2)), node: node, previous: previous,
             time: row.integer(12), isRefresh: row.integer(13) != 0)
+    }
+
+    /// The v2 index of the oldest retained event that is about a key; 0 if there is none.
+    package func oldestKeyEvent() throws(StorageError) -> UInt64 {
+        UInt64(clamping: try connection.integer("SELECT min(\"index\") FROM events WHERE action <> 8") ?? 0)
+    }
+
+    /// The number of events to retain if the directory does not record one.
+    package static let defaultMaxV2Events = 1000
+    /// Larger stored values are clamped to this.
+    private static let v2EventLimit: Int64 = 1_000_000_000
+
+    /// The event history size of the server that wrote the database.
+    package func maxV2Events() throws(StorageError) -> Int {
+        // A database that was never flushed to has no value yet.
+        let row = try integers("SELECT history_events, applied_index FROM state", columns: 2)
+        guard let retained = row.first, row.count == 2, row[1] > 0 else { return StateReader.defaultMaxV2Events }
+        return Int(max(0, min(retained, StateReader.v2EventLimit)))
+    }
+
+    /// The count and the first and last index of the stored events.
+    package func eventRange() throws(StorageError) -> (count: Int64, first: Int64, last: Int64) {
+        let row = try integers("SELECT count(*), ifnull(min(\"index\"), 0), ifnull(max(\"index\"), 0) FROM events", columns: 3)
+        return row.count == 3 ? (row[0], row[1], row[2]) : (0, 0, 0)
+    }
+
+    /// Describes a gap in the stored events or a mismatch with the v2 index; nil if there is none.
+    ///
+    /// Every change consumes one index and records one event, so the events are consecutive and end at the v2 index.
+    package func findEventProblem(_ state: StateMetadata) throws(StorageError) -> String? {
+        let range = try eventRange()
+        guard range.count > 0 else { return nil }
+        if range.first <= 0 || UInt64(range.last) != state.keysIndex {
+            return "the events end at index \(range.last), but the v2 index is \(state.keysIndex)"
+        }
+        return range.last - range.first + 1 == range.count
+            ? nil : "only \(range.count) events are stored for indexes \(range.first) to \(range.last)"
+    }
+
+    /// The number of nodes and of directories, counted by SQLite.
+    package func counts() throws(StorageError) -> (nodes: UInt64, directories: UInt64) {
+        let row = try integers("SELECT count(*), count(*) FILTER (WHERE dir <> 0) FROM nodes", columns: 2)
+        return row.count == 2 ? (UInt64(max(row[0], 0)), UInt64(max(row[1], 0))) : (0, 0)
     }
 }
 

@@ -172,8 +172,7 @@ package final class StateWriter {
             for event in buffer.events where event.index >= buffer.oldestEvent { try put(event, references) }
             if buffer.oldestEvent > 0 {
                 try values.trim(before: buffer.oldestEvent)
-                try trimEvents.bind(1, Int64(clamping: buffer.oldestEvent))
-                try trimEvents.run()
+                try trimEvents.run(with: Int64(clamping: buffer.oldestEvent))
             }
             if let members = buffer.members { try put(members) }
             if let access = buffer.access {
@@ -446,46 +445,6 @@ extension StateWriter {
         try FileOperations.remove(path + "-wal")
         try FileOperations.remove(path + "-shm")
         try CheckpointMarker(of: path).remove()
-    }
-}
-
-extension StateReader {
-    /// The number of events to retain if the directory does not record one.
-    package static let defaultMaxV2Events = 1000
-    /// Larger stored values are clamped to this.
-    private static let v2EventLimit: Int64 = 1_000_000_000
-
-    /// The event history size of the server that wrote the database.
-    package func maxV2Events() throws(StorageError) -> Int {
-        // A database that was never flushed to has no value yet.
-        let row = try integers("SELECT history_events, applied_index FROM state", columns: 2)
-        guard let retained = row.first, row.count == 2, row[1] > 0 else { return StateReader.defaultMaxV2Events }
-        return Int(max(0, min(retained, StateReader.v2EventLimit)))
-    }
-
-    /// The count and the first and last index of the stored events.
-    package func eventRange() throws(StorageError) -> (count: Int64, first: Int64, last: Int64) {
-        let row = try integers("SELECT count(*), ifnull(min(\"index\"), 0), ifnull(max(\"index\"), 0) FROM events", columns: 3)
-        return row.count == 3 ? (row[0], row[1], row[2]) : (0, 0, 0)
-    }
-
-    /// Describes a gap in the stored events or a mismatch with the v2 index; nil if there is none.
-    ///
-    /// Every change consumes one index and records one event, so the events are consecutive and end at the v2 index.
-    package func findEventProblem(_ state: StateMetadata) throws(StorageError) -> String? {
-        let range = try eventRange()
-        guard range.count > 0 else { return nil }
-        if range.first <= 0 || UInt64(range.last) != state.keysIndex {
-            return "the events end at index \(range.last), but the v2 index is \(state.keysIndex)"
-        }
-        return range.last - range.first + 1 == range.count
-            ? nil : "only \(range.count) events are stored for indexes \(range.first) to \(range.last)"
-    }
-
-    /// The number of nodes and of directories, counted by SQLite.
-    package func counts() throws(StorageError) -> (nodes: UInt64, directories: UInt64) {
-        let row = try integers("SELECT count(*), count(*) FILTER (WHERE dir <> 0) FROM nodes", columns: 2)
-        return row.count == 2 ? (UInt64(max(row[0], 0)), UInt64(max(row[1], 0))) : (0, 0)
     }
 }
 

@@ -1,5 +1,6 @@
 import Auth
 import Members
+import Raft
 import V2Store
 
 /// The write buffer (memtable): changes that are applied but not yet in the state database. One transaction flushes it.
@@ -136,4 +137,31 @@ package struct WriteBuffer: Sendable {
 
     /// The path and value are shared with the change, and counted there.
     private static func bytes(_ event: Event) -> Int { 200 + (event.previous?.value.count ?? 0) }
+}
+
+/// Holds a frozen write buffer back until the local log has all its entries durably.
+///
+/// The state database, the history and every copy are made from flushed buffers, so none of them can get ahead of the log.
+package struct FlushGate: Sendable {
+    private var limit: Index = 0
+    private var held: WriteBuffer?
+
+    package init() {}
+
+    package mutating func add(_ buffer: WriteBuffer) {
+        assert(held == nil, "only one write buffer is frozen at a time")
+        held = buffer
+    }
+
+    /// - Parameter index: An entry that is committed, and durable in the local log.
+    package mutating func open(upTo index: Index) {
+        assert(index >= limit, "a durable, committed entry stays so")
+        limit = index
+    }
+
+    /// Returns the buffer once, when it may be flushed.
+    package mutating func take() -> WriteBuffer? { held?.state.applied.index ?? 0 <= limit ? held.take() : nil }
+
+    /// Drops the buffer, because a snapshot replaces the state.
+    package mutating func discard() { held = nil }
 }

@@ -26,10 +26,7 @@ package final class ArchiveMailbox: Sendable {
     func publish(_ outgoing: [ArchiveReport]) { reports.withLock { $0.outgoing = outgoing } }
 
     func takeIncoming() -> Incoming {
-        reports.withLock { reports in
-            defer { reports.incoming = [] }
-            return reports.incoming
-        }
+        reports.withLock { exchange(&$0.incoming, with: []) }
     }
 }
 

@@ -81,10 +81,9 @@ struct BaseMaker {
             let free = FileOperations.freeBytes(stateDatabase) ?? 0
             archivePath = free >= 2 * StateCopy.freeBytesNeeded(toCopy: bytes) ? transferPath : remotePath ?? transferPath
         }
-        let (path, stateDatabase, identity, lock) = (
-            purpose == .history ? historyPath : archivePath, stateDatabase, identity, lock
-        )
-        let job = ArchiverJob(.base, on: host) { [freeze = host.freeze] (cancellation) throws(StorageError) in
+        let path = purpose == .history ? historyPath : archivePath
+        let job = ArchiverJob(.base, on: host) {
+            [freeze = host.freeze, stateDatabase, identity, lock] (cancellation) throws(StorageError) in
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
             try FileOperations.remove(path)
             let frozen = bytes > Self.maxCompactedBytes ? freeze(cancellation) : nil

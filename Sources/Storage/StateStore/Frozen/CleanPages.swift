@@ -215,9 +215,7 @@ extension [UInt8] {
         }
         return value
     }
-}
 
-extension [UInt8] {
     /// An unsigned number of up to four bytes; 0 if it extends past the end.
     package func bigEndian(at offset: Int, count: Int) -> UInt32 {
         offset + count <= self.count ? self[offset..<offset + count].reduce(0) { $0 << 8 | UInt32($1) } : 0

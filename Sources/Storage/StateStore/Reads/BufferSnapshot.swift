@@ -1,4 +1,5 @@
 import MVCC
+import Synchronization
 
 /// The point in the history at which a read sees the store; by default its end.
 struct ReadPoint {
@@ -88,5 +89,47 @@ struct BufferSnapshot: Sendable {
             }
         }
         return added
+    }
+}
+
+/// The write buffers of one `StateMachine` as it has last published them. Readers on other threads take their snapshots here, and so
+/// never wait for an entry that is being applied.
+package final class PublishedBuffers: Sendable {
+    private let latest: Mutex<BufferSnapshot.Unsorted>
+
+    init(_ first: BufferSnapshot.Unsorted) { latest = Mutex(first) }
+
+    func publish(_ new: consuming BufferSnapshot.Unsorted) { latest.withLock { swap(&$0, &new) } }
+
+    func snapshot() -> BufferSnapshot { BufferSnapshot(latest.withLock { $0 }) }
+}
+
+/// Caches the number of keys that remain after each page of a paginated range.
+///
+/// Clients list with a limit, continue after the last key at the same revision, and get the remaining count with each page.
+/// Recounting for every page would be quadratic in the length of the list.
+///
+/// The count at a revision never changes, so no entry is invalidated. A miss only costs a count.
+final class PageCountCache: Sendable {
+    private struct Page: Hashable {
+        let range: KeyRange
+        let revision: Int64
+    }
+
+    private let generations = Mutex((young: [Page: Int64](), old: [Page: Int64](), youngBytes: 0))
+    /// About 10,000 lists.
+    private static let generationBytes = 2 << 20
+
+    func record(_ count: Int64, of range: KeyRange, at revision: Int64) {
+        generations.withLock {
+            if $0.youngBytes > Self.generationBytes { $0 = ([:], $0.young, 0) }
+            $0.young[Page(range: range, revision: revision)] = count
+            $0.youngBytes += 128 + range.start.count + range.rangeEnd.count
+        }
+    }
+
+    func count(of range: KeyRange, at revision: Int64) -> Int64? {
+        let page = Page(range: range, revision: revision)
+        return generations.withLock { $0.young[page] ?? $0.old[page] }
     }
 }

@@ -88,6 +88,6 @@ private final class PathCursor {
         guard found.compareBytes(to: name) >= 0 else {
             throw .corrupted(file: reader.connection.path, location: "table nodes", reason: "rows are out of order")
         }
-        heads.append((directory, directory + [Self.slash] + found, try reader.node(selectChild, 0)))
+        heads.append((directory, directory + [Self.slash] + found, try reader.node(selectChild)))
     }
 }

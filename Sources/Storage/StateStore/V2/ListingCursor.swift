@@ -47,7 +47,7 @@ package final class ListingCursor {
             let name = rows.bytes(StateReader.nodeColumnCount)
             let path = level.directory.child(name)
             if path.isHidden { continue }
-            let listed = ListedNode(depth: levels.count, path: path, node: try reader.node(rows, 0))
+            let listed = ListedNode(depth: levels.count, path: path, node: try reader.node(rows))
             if isRecursive, listed.node.isDirectory {
                 levels[levels.count - 1].last = name
                 levels.append(Level(directory: path))

@@ -62,7 +62,7 @@ package struct ValueLog {
     struct References {
         /// The index of the oldest event that is retained after the flush.
         let oldestEvent: UInt64
-        private var previous: Set<UInt64> = []
+        private(set) var previous: Set<UInt64> = []
 
         init(_ events: [Event], oldestEvent: UInt64) {
             self.oldestEvent = oldestEvent
@@ -70,8 +70,6 @@ package struct ValueLog {
                 if let node = event.previous, isLong(node.value) { previous.insert(node.modified) }
             }
         }
-
-        func hasPrevious(_ index: UInt64) -> Bool { previous.contains(index) }
     }
 
     /// Call before deleting the rows of all nodes below `path`.
@@ -81,7 +79,7 @@ package struct ValueLog {
         defer { selectSubtreeIndexes.reset() }
         while try selectSubtreeIndexes.step() {
             let index = UInt64(bitPattern: selectSubtreeIndexes.integer(0))
-            if references.hasPrevious(index) { continue }
+            if references.previous.contains(index) { continue }
             if index >= references.oldestEvent { try markOrphaned(index) } else { try remove(index) }
         }
     }
@@ -91,7 +89,7 @@ package struct ValueLog {
         throws(StorageError) -> Int64?
     {
         let new = node.flatMap { ValueLog.isLong($0.value) ? $0.modified : nil }
-        if let old = try index(parent: parent, name: name), old != new, !references.hasPrevious(old) { try remove(old) }
+        if let old = try index(parent: parent, name: name), old != new, !references.previous.contains(old) { try remove(old) }
         guard let node else { return nil }
         return try put(new: node)
     }
@@ -109,7 +107,9 @@ package struct ValueLog {
         var indexes: (value: Int64?, previous: Int64?) = (nil, nil)
         if ValueLog.isLong(event.node.value) {
             // If the value was not stored yet, no node refers to it any more.
-            if try store(event.node.value, event.index), !references.hasPrevious(event.index) { try markOrphaned(event.index) }
+            if try store(event.node.value, event.index), !references.previous.contains(event.index) {
+                try markOrphaned(event.index)
+            }
             indexes.value = Int64(bitPattern: event.index)
         }
         if let previous = event.previous, ValueLog.isLong(previous.value) {
@@ -123,8 +123,7 @@ package struct ValueLog {
     func trim(before oldest: UInt64) throws(StorageError) {
         guard hasAny else { return }
         for statement in [deletePrevious, deletePast, trimPast] {
-            try statement.bind(1, Int64(clamping: oldest))
-            try statement.run()
+            try statement.run(with: Int64(clamping: oldest))
         }
     }
 
@@ -155,13 +154,11 @@ package struct ValueLog {
     }
 
     private func remove(_ index: UInt64) throws(StorageError) {
-        try delete.bind(1, Int64(bitPattern: index))
-        try delete.run()
+        try delete.run(with: Int64(bitPattern: index))
     }
 
     private func markOrphaned(_ index: UInt64) throws(StorageError) {
-        try insertPast.bind(1, Int64(bitPattern: index))
-        try insertPast.run()
+        try insertPast.run(with: Int64(bitPattern: index))
     }
 }
 

@@ -19,12 +19,8 @@ package enum SnapshotInstall {
     package static func stage(_ path: String, in directory: DataDirectory) throws(StorageError) {
         let staged = directory.incomingStateDatabase
         for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(staged + suffix) }
-        do {
-            let file = try Connection(path, as: .scratch)
-            defer { file.close() }
-            // The table is already gone if a full disk interrupted an earlier attempt.
-            try file.execute("DROP TABLE IF EXISTS backup")
-        }
+        // The table is already gone if a full disk interrupted an earlier attempt.
+        try Connection.execute("DROP TABLE IF EXISTS backup", in: path, as: .scratch)
         FileOperations.copyPermissions(from: directory.stateDatabase, to: path)
         try FileOperations.synchronize(path)
         try FileOperations.rename(path, to: staged)

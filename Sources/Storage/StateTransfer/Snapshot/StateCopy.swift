@@ -57,11 +57,7 @@ package enum StateCopy {
     package static func removeLeftovers(from path: String) throws(StorageError) {
         let leftovers = Leftovers()
         guard (try? StateCheck.run(path, tolerating: leftovers)) != nil, !leftovers.isEmpty else { return }
-        do {
-            let connection = try Connection(path, as: .stateWriter)
-            defer { connection.close() }
-            try connection.execute(Leftovers.deletion)
-        }
+        try Connection.execute(Leftovers.deletion, in: path, as: .stateWriter)
         try make(ofRunning: path, to: path + ".next", lock: StateFileLock(), cancellation: CancellationToken())
         for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(path + suffix) }
         try FileOperations.rename(path + ".next", to: path)

@@ -83,12 +83,3 @@ package struct CorruptionMarker {
         try FileOperations.rename(path, to: keptPath)
     }
 }
-
-extension FileOperations {
-    /// Removes a file, or a directory with its contents. Does not follow links.
-    package static func removeTree(_ path: String) throws(StorageError) {
-        guard kind(path) == .directory, FileSystem.simulated == nil else { return try remove(path) }
-        for name in names(in: path) { try removeTree(path + "/" + name) }
-        guard rmdir(path) == 0 else { throw .failed("cannot remove \(path): \(errorText(errno))") }
-    }
-}

@@ -254,4 +254,17 @@ package final class DataDirectory {
         guard errno == EWOULDBLOCK else { return .unknown }
         return .process(FileOperations.readSystemFile(lockFile).flatMap { Int($0.prefix { $0.isNumber }) })
     }
+
+    /// Whether etcd has a database, a snapshot or a WAL here. Empty directories, which installers create, do not count.
+    package var holdsEtcdFiles: Bool {
+        for name in ["snap", "wal"] where FileOperations.isDirectory(member + "/" + name) {
+            let directory = member + "/" + name
+            if access(directory, R_OK | X_OK) != 0, !isInitialised { return true }
+            if FileOperations.names(in: directory).contains(where: { $0.hasSuffix("." + name) }) { return true }
+        }
+        let database = member + "/snap/db"
+        guard let bytes = FileOperations.size(database), !EtcdMarker.isMarker(database) else { return false }
+        // A corrupt marker must not stop a member. bbolt's smallest file has four pages.
+        return !isInitialised || bytes > 4096
+    }
 }

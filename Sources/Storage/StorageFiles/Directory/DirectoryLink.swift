@@ -1,5 +1,3 @@
-import Glibc
-
 /// One of the two files that pair a data directory with its WAL directory: `member/wal-dir` and `log.db.owner`.
 ///
 /// Format: the token on the first line, and the path of the other directory on the second.
@@ -24,26 +22,5 @@ struct DirectoryLink: Equatable {
     func write(to file: String) throws(StorageError) {
         guard DirectoryLink(file: file) != self else { return }
         try FileOperations.replace(file, with: "\(token)\n\(path)\n")
-    }
-}
-
-extension FileOperations {
-    /// The absolute path without symbolic links; `path` itself if it does not exist.
-    package static func resolved(_ path: String) -> String {
-        guard let resolved = realpath(path, nil) else { return path }
-        defer { free(resolved) }
-        return String(cString: resolved)
-    }
-
-    /// Whether both paths exist and name one file or directory, also through a bind mount.
-    package static func isSame(_ first: String, _ second: String) -> Bool {
-        var (one, other) = (stat(), stat())
-        return stat(first, &one) == 0 && stat(second, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino
-    }
-
-    /// True unless the paths are known to be on different file systems.
-    package static func sharesDisk(_ first: String, _ second: String) -> Bool {
-        var (one, other) = (stat(), stat())
-        return first == second || stat(first, &one) != 0 || stat(second, &other) != 0 || one.st_dev == other.st_dev
     }
 }

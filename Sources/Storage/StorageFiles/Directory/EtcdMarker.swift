@@ -1,5 +1,3 @@
-import Glibc
-
 /// A text file at `member/snap/db`, where etcd has its database.
 ///
 /// Start scripts take a directory without that file for an empty one, and replace the member. etcd cannot open the marker, and so
@@ -20,20 +18,5 @@ package enum EtcdMarker {
 
     package static func isMarker(_ path: String) -> Bool {
         FileOperations.size(path) == text.utf8.count && FileOperations.readSmallFile(path) == Array(text.utf8)
-    }
-}
-
-extension DataDirectory {
-    /// Whether etcd has a database, a snapshot or a WAL here. Empty directories, which installers create, do not count.
-    package var holdsEtcdFiles: Bool {
-        for name in ["snap", "wal"] where FileOperations.isDirectory(member + "/" + name) {
-            let directory = member + "/" + name
-            if access(directory, R_OK | X_OK) != 0, !isInitialised { return true }
-            if FileOperations.names(in: directory).contains(where: { $0.hasSuffix("." + name) }) { return true }
-        }
-        let database = member + "/snap/db"
-        guard let bytes = FileOperations.size(database), !EtcdMarker.isMarker(database) else { return false }
-        // A corrupt marker must not stop a member. bbolt's smallest file has four pages.
-        return !isInitialised || bytes > 4096
     }
 }

@@ -1,7 +1,5 @@
 import Glibc
 
-import Glibc
-
 /// The files beside `log.db`, as far as both opening and moving the log must read them.
 package enum LogFiles {
     package static let endMarkerBytes = 32

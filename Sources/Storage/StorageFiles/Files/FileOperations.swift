@@ -331,6 +331,32 @@ package enum FileOperations {
         try synchronize(partial)
         try rename(partial, to: path)
     }
+
+    /// The absolute path without symbolic links; `path` itself if it does not exist.
+    package static func resolved(_ path: String) -> String {
+        guard let resolved = realpath(path, nil) else { return path }
+        defer { free(resolved) }
+        return String(cString: resolved)
+    }
+
+    /// Whether both paths exist and name one file or directory, also through a bind mount.
+    package static func isSame(_ first: String, _ second: String) -> Bool {
+        var (one, other) = (stat(), stat())
+        return stat(first, &one) == 0 && stat(second, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino
+    }
+
+    /// True unless the paths are known to be on different file systems.
+    package static func sharesDisk(_ first: String, _ second: String) -> Bool {
+        var (one, other) = (stat(), stat())
+        return first == second || stat(first, &one) != 0 || stat(second, &other) != 0 || one.st_dev == other.st_dev
+    }
+
+    /// Removes a file, or a directory with its contents. Does not follow links.
+    package static func removeTree(_ path: String) throws(StorageError) {
+        guard kind(path) == .directory, FileSystem.simulated == nil else { return try remove(path) }
+        for name in names(in: path) { try removeTree(path + "/" + name) }
+        guard rmdir(path) == 0 else { throw .failed("cannot remove \(path): \(errorText(errno))") }
+    }
 }
 
 /// Aliases for the runtime, which does not import `SQLite`.

@@ -1,3 +1,4 @@
+import Codec
 import Migrations
 import SQLite
 
@@ -119,5 +120,13 @@ package enum Schema {
         }
         guard let object = difference.mismatched.first else { return }
         throw .corrupted(file: connection.path, location: "the schema, \(object)", reason: "it is missing or was modified")
+    }
+}
+
+extension LogEntry {
+    /// Throws `newerFormat` if the entry finalizes an upgrade beyond this program.
+    package func requireSupportedFormat() throws(StorageError) {
+        guard let format = payload.unsupportedFormat else { return }
+        throw .newerFormat("log index \(index) raises the cluster to format \(format)")
     }
 }
