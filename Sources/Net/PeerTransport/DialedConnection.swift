@@ -191,9 +191,7 @@ final class DialedConnection: ChannelInboundHandler {
         deadline?.cancel()
         input = PeerFrameDecoder()
         context?.close(promise: nil)
-        let owner = owner
-        self.owner = nil
-        owner?.connectionEnded(self, reason)
+        owner.take()?.connectionEnded(self, reason)
     }
 
     /// Closes without notifying the owner.

@@ -44,8 +44,7 @@ enum PeerDialer {
         let encrypting = bootstrap.channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 let handler = try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: url.serverName)
-                let gate = TLSHandshakeGate(
-                    handler, tls, completion: channel.eventLoop.makePromise(), timeoutSeconds: timeoutSeconds)
+                let gate = TLSHandshakeGate(handler, tls, on: channel.eventLoop, timeoutSeconds: timeoutSeconds)
                 try channel.pipeline.syncOperations.addHandler(gate)
             }
         }
@@ -95,10 +94,10 @@ private final class TLSHandshakeGate: ChannelInboundHandler, RemovableChannelHan
     private var isCompleted = false
     private var deadline: Scheduled<Void>?
 
-    init(_ handler: NIOSSLClientHandler, _ policy: TLSPolicy, completion: EventLoopPromise<Void>, timeoutSeconds: Int64) {
+    init(_ handler: NIOSSLClientHandler, _ policy: TLSPolicy, on loop: any EventLoop, timeoutSeconds: Int64) {
         self.handler = handler
         self.policy = policy
-        self.completion = completion
+        completion = loop.makePromise()
         self.timeoutSeconds = timeoutSeconds
     }
 
@@ -137,8 +136,7 @@ private final class TLSHandshakeGate: ChannelInboundHandler, RemovableChannelHan
 
     /// Cancels the timeout. Returns true only on the first call.
     private func markCompleted() -> Bool {
-        defer { isCompleted = true }
         deadline?.cancel()
-        return !isCompleted
+        return !exchange(&isCompleted, with: true)
     }
 }

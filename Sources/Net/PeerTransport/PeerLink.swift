@@ -160,7 +160,9 @@ final class PeerLink: DialedConnectionOwner {
             dropQueuedMessages()
             failureDetector.disconnected(isAnotherOpen: incoming != nil)
             dial(in: backoff.next(), newRound: true)
-            reportLinkLost(end)
+            guard !isClosed else { return }
+            links.logEvent(.inactive(member, reason: end.text))
+            links.event(.linkLost(member, .outgoing))
         case .waiting, .dialing, .open, .idle: return
         }
     }
@@ -193,18 +195,10 @@ final class PeerLink: DialedConnectionOwner {
         }
     }
 
-    /// Reports that the outbound stream has closed. The next dial is already scheduled.
-    private func reportLinkLost(_ end: ConnectionEnd) {
-        guard !isClosed else { return }
-        links.logEvent(.inactive(member, reason: end.text))
-        links.event(.linkLost(member, .outgoing))
-    }
-
     // MARK: Inbound stream
 
     func incomingBegan(_ connection: AcceptedConnection) {
-        let previous = incoming
-        incoming = connection
+        let previous = exchange(&incoming, with: connection)
         failureDetector.connected()
         // The newest connection wins; the peer has abandoned the older one.
         previous?.close()

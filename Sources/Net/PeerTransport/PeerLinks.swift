@@ -70,10 +70,7 @@ package final class PeerLinks {
 
     /// Closes the oldest connection that has not completed its handshake, to admit a new one.
     private func evictHandshakingConnection() -> Bool {
-        guard let silent = accepted.values.filter(\.isHandshaking).max(by: { $0.silentSeconds < $1.silentSeconds }) else {
-            return false
-        }
-        silent.close()
+        accepted.values.filter(\.isHandshaking).max { $0.silentSeconds < $1.silentSeconds }?.close()
         return accepted.count < PeerLimits.maxAcceptedConnections
     }
 

@@ -81,8 +81,7 @@ final class Forwarding: MemberConnection.ResponseDelegate {
         guard exchange.isOpen, !isFinished else { return end(closing: true) }
         if let head = update.head {
             if head.status == .loopDetected, let url = connection?.url {
-                connection?.close()
-                connection = nil
+                connection.take()?.close()
                 proxy.endpoints.demote(url, because: "it leads back to this proxy; correct the member's --advertise-client-urls")
                 return tryNext()
             }

@@ -165,8 +165,7 @@ final class MemberConnection: ChannelInboundHandler {
     private func fail(_ reason: String, isMemberFault isAtFault: Bool = true) {
         readTimer?.cancel()
         isReusable = false
-        let current = delegate
-        delegate = nil
+        let current = delegate.take()
         context?.close(promise: nil)
         current?.requestFailed(reason, isUnsent: false, isMemberFault: isAtFault)
     }

@@ -71,7 +71,9 @@ final class MemberConnectionPool {
         }.assumeIsolated().whenComplete { [self] result in
             switch result {
             case .success(let channel):
-                prepare(channel, to: url)
+                // Switch to on-demand reads. Setting the options fails only if the channel is already closed.
+                try? channel.syncOptions?.setOption(.autoRead, value: false)
+                if case .host = url.address { channel.limitPeerUnresponsiveness() }
                 completion(.success(connection))
             case .failure(let error):
                 remove(connection)
@@ -79,12 +81,6 @@ final class MemberConnectionPool {
                 completion(.failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
             }
         }
-    }
-
-    /// Switches to on-demand reads. Setting the options fails only if the channel is already closed.
-    private func prepare(_ channel: any Channel, to url: HTTPURL) {
-        try? channel.syncOptions?.setOption(.autoRead, value: false)
-        if case .host = url.address { channel.limitPeerUnresponsiveness() }
     }
 
     private func remove(_ connection: MemberConnection) {

@@ -36,12 +36,7 @@ package enum AutoCertificate {
         let subject = try DistinguishedName { OrganizationName("etcd") }
         var names: [GeneralName] = []
         for host in hosts {
-            let name: GeneralName
-            if let bytes = IPAddress.bytes(host) {
-                name = .ipAddress(ASN1OctetString(contentBytes: bytes[...]))
-            } else {
-                name = .dnsName(host)
-            }
+            let name = IPAddress.bytes(host).map { GeneralName.ipAddress(.init(contentBytes: $0[...])) } ?? .dnsName(host)
             if !names.contains(name) { names.append(name) }
         }
         let now = Date()

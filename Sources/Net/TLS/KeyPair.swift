@@ -28,11 +28,8 @@ struct KeyPair: Sendable {
 
     private static func readKey(in file: String) throws(TLSError) -> NIOSSLPrivateKey {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxBytes)
-        do {
-            return try NIOSSLPrivateKey(bytes: bytes, format: .pem)
-        } catch {
-            let isEncrypted = String(decoding: bytes, as: UTF8.self).contains("ENCRYPTED")
-            throw TLSError("\(file) contains no readable private key (\(isEncrypted ? "it is encrypted" : "PEM is expected"))")
-        }
+        if let key = try? NIOSSLPrivateKey(bytes: bytes, format: .pem) { return key }
+        let isEncrypted = String(decoding: bytes, as: UTF8.self).contains("ENCRYPTED")
+        throw TLSError("\(file) contains no readable private key (\(isEncrypted ? "it is encrypted" : "PEM is expected"))")
     }
 }

@@ -22,9 +22,6 @@ struct ReloadableFile<Value: Sendable>: Sendable {
         value = try read()
     }
 
-    /// A value that has no file and never changes.
-    init(constant value: Value) { (self.value, files, stamps) = (value, [], []) }
-
     /// Reloads the files if they have changed since `value` was read. Invalid files are retried on every call, because a
     /// certificate that is not valid yet becomes valid without changing.
     ///

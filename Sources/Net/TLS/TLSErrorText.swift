@@ -9,21 +9,15 @@ package enum TLSErrorText {
     package static func text(_ error: any Error) -> String? {
         switch error {
         case let error as TLSError: return error.description
-        case let error as NIOSSLExtraError: return "tls: \(error)"
         case NIOSSLError.uncleanShutdown: return "unexpected EOF"
-        case NIOSSLError.handshakeFailed(let inner): return text(of: inner)
-        case let error as NIOSSLError: return "tls: \(error)"
-        case let error as BoringSSLError: return text(of: error)
+        case NIOSSLError.handshakeFailed(let inner): return text(inner)
+        case BoringSSLError.sslError(let stack), BoringSSLError.unknownError(let stack): return text(of: stack)
+        case is NIOSSLError, is NIOSSLExtraError, is BoringSSLError: return "tls: \(error)"
         default: return nil
         }
     }
 
-    private static func text(of error: BoringSSLError) -> String {
-        let reasons: [BoringSSLInternalError]
-        switch error {
-        case .sslError(let stack), .unknownError(let stack): reasons = stack
-        default: return "tls: \(error)"
-        }
+    private static func text(of reasons: [BoringSSLInternalError]) -> String {
         let combined = reasons.map(\.description).joined(separator: "; ")
         if let known = known.first(where: { combined.contains($0.key) }) { return known.text }
         return "tls: \(combined.isEmpty ? "the handshake failed" : reason(combined))"

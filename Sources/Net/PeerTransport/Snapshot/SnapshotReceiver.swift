@@ -33,7 +33,7 @@ final class SnapshotReceiver {
     private var steps: Deque<Step> = []
     private var isBusy = false
     private var unwrittenBytes = 0
-    private var announcedBytes: UInt64 = 0
+    private var announcedBytes: UInt64 { header?.bytes ?? 0 }
     private var receivedBytes: UInt64 = 0
     /// Set by the first ping, which shows that the sender has seen the acceptance. Before that, it would not try to resume.
     private var maySenderResume = false
@@ -97,7 +97,6 @@ final class SnapshotReceiver {
         if let reason = links.handlers.snapshotOffered(header, member) { return reject(reason) }
         links.receiver = self
         self.header = header
-        announcedBytes = header.bytes
         let name = "snapshot-\(header.position.term)-\(header.position.index)-\(links.nextSnapshotNumber())"
         file = IncomingFile(directory: directory, name: name)
         phase = .chunks
@@ -143,7 +142,7 @@ final class SnapshotReceiver {
     }
 
     private func handleStepResult(_ step: Step, _ result: Result<String?, any Error>) {
-        if case .finished = phase { return cleanUp(after: result) }
+        if case .finished = phase { return cleanUp(completePath: try? result.get()) }
         switch result {
         case .failure(let error): failTransfer("\(error)")
         case .success(let path):
@@ -220,16 +219,15 @@ final class SnapshotReceiver {
         if case .finished = phase { return }
         phase = .finished
         steps = []
-        if !isBusy { cleanUp(after: .success(nil)) }
+        if !isBusy { cleanUp(completePath: nil) }
     }
 
     /// Runs after the last step: removes the file, then admits the next snapshot.
-    private func cleanUp(after result: Result<String?, any Error>) {
+    private func cleanUp(completePath: String?) {
         guard let file = file.take() else { return releaseSlot() }
-        // The last step may have renamed the file, and the owner does not know the new name.
-        let completePath = (try? result.get()) ?? nil
         BackgroundPool.member.run(on: links.loop) {
             file.discard()
+            // The last step may have renamed the file, and the owner does not know the new name.
             if let completePath { IncomingFile.remove(completePath) }
         } completion: { [self] _ in
             releaseSlot()

@@ -64,8 +64,7 @@ final class IncomingFile: @unchecked Sendable {
         guard bytes == end.bytes else { throw TransferFileError("received \(bytes) of \(end.bytes) bytes") }
         guard checksum.value == end.checksum else { throw TransferFileError("snapshot checksum mismatch") }
         guard fsync(descriptor) == 0 else { throw TransferFileError("sync", partialPath, errno) }
-        let result = close(descriptor)
-        descriptor = -1
+        let result = close(exchange(&descriptor, with: -1))
         guard result == 0 else { throw TransferFileError("close", partialPath, errno) }
         guard rename(partialPath, completePath) == 0 else { throw TransferFileError("rename", partialPath, errno) }
         isCreated = false

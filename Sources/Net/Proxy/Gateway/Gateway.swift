@@ -192,11 +192,7 @@ final class GatewaySide: ChannelInboundHandler {
         other?.closeOutput()
     }
 
-    func channelInactive(context: ChannelHandlerContext) {
-        let other = other
-        self.other = nil
-        other?.handlePeerClosed()
-    }
+    func channelInactive(context: ChannelHandlerContext) { other.take()?.handlePeerClosed() }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 

@@ -66,16 +66,12 @@ struct CertificatesBySubject: Sendable {
 
 /// A depth-first search for a path that the rules accept.
 private struct PathSearch {
-    private let anchors, intermediates: CertificatesBySubject
-    private let rules: ChainRules
+    let anchors, intermediates: CertificatesBySubject
+    let rules: ChainRules
     /// Without a limit, n certificates that have all signed each other would give n! paths. Real chains need fewer than ten.
-    private var remainingCandidates = 32
+    var remainingCandidates = 32
     /// The first reason for which a path was given up, other than a missing issuer.
-    private(set) var rejection: TLSError?
-
-    init(anchors: CertificatesBySubject, intermediates: CertificatesBySubject, rules: ChainRules) {
-        (self.anchors, self.intermediates, self.rules) = (anchors, intermediates, rules)
-    }
+    var rejection: TLSError?
 
     mutating func findsPath(from leaf: ParsedCertificate) -> Bool {
         anchors[leaf.subject].contains { $0.der == leaf.der } ? accepts([leaf]) : findsIssuer(of: leaf, above: [])

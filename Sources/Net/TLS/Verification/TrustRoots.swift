@@ -9,7 +9,7 @@ package struct TrustRoots: Sendable {
     /// The same certificates, whose names a server sends to its clients.
     private(set) var certificates: [NIOSSLCertificate] = []
     /// The CA certificate that expires first; nil with the system's trust store.
-    private(set) var nextToExpire: CertificateInfo?
+    var nextToExpire: CertificateInfo? { anchors.map(\.info).min { $0.notAfter < $1.notAfter } }
     /// The reasons that certificates of the file are not trusted. One unsupported certificate does not make a whole bundle unusable.
     private(set) var skipped: [TLSError] = []
 
@@ -21,10 +21,8 @@ package struct TrustRoots: Sendable {
     package init(file: String) throws(TLSError) {
         for certificate in try SecretFile.certificates(in: file, maxBytes: SecretFile.maxCAFileBytes) {
             do throws(TLSError) {
-                let parsed = try ParsedCertificate(certificate, in: file)
-                anchors.append(parsed)
+                anchors.append(try ParsedCertificate(certificate, in: file))
                 certificates.append(certificate)
-                if parsed.info.notAfter < nextToExpire?.notAfter ?? .max { nextToExpire = parsed.info }
             } catch {
                 skipped.append(error)
             }
