@@ -22,7 +22,7 @@ struct LogOptionTests {
     func levelsAndOutputsAreParsed() {
         let configuration = LaunchResult(["--log-level=Warning", "--log-outputs=etcd.log,/dev/stdout,stdout,systemd/journal"])
             .configuration
-        #expect(configuration.logLevel == .warn && configuration.logOutputs == [.file("etcd.log"), .standardOutput, .journal])
+        #expect(configuration.logLevel == .warning && configuration.logOutputs == [.file("etcd.log"), .standardOutput, .journal])
     }
 
     @Test("Rotation has etcd's defaults, and a bad setting fails the start")

@@ -29,9 +29,10 @@ package enum EtcliteServer {
             if let logError { ServerLifecycle.die("cannot open the log output: \(logError); check --log-outputs") }
             let service = ServerLifecycle(configuration, arguments: arguments, environment: environment)
             service.start()
-            let terminal = Terminal()
+            let hadTerminal = isatty(STDIN_FILENO) == 1
             var signal = Signals.wait()
-            while signal == SIGHUP, !terminal.isClosed {
+            // Closing the terminal in which the process was started also sends SIGHUP, which then means shutdown.
+            while signal == SIGHUP, !hadTerminal || isatty(STDIN_FILENO) == 1 {
                 service.reload { reloadConfiguration(arguments, environment) }
                 signal = Signals.wait()
             }
@@ -40,23 +41,6 @@ package enum EtcliteServer {
             Signals.terminateBySignal(signal)
         }
     }
-
-    private static func reloadConfiguration(_ arguments: [String], _ environment: [String: String]) -> ServerConfiguration? {
-        do throws(StartupError) {
-            return try currentConfiguration(arguments: arguments, environment: environment)
-        } catch {
-            Logger(label: "etcdmain").error("cannot reload the configuration, keeping the current one: \(error.reason)")
-            return nil
-        }
-    }
-}
-
-/// The terminal in which the process was started, if any. Closing it also sends SIGHUP, which then means shutdown instead of
-/// reload.
-private struct Terminal {
-    private let wasAttached = isatty(STDIN_FILENO) == 1
-
-    var isClosed: Bool { wasAttached && isatty(STDIN_FILENO) != 1 }
 }
 
 /// The signals that the main thread waits for: SIGTERM and SIGINT for a graceful shutdown, and SIGHUP.

@@ -150,12 +150,10 @@ final class PrometheusHandler {
             "etcd_server_proposals_failed_total", .counter, counters.proposalsFailed,
             help: "Number of proposals that were rejected, dropped, cancelled or timed out.")
         // A ReadIndex request can fail only by timing out without a quorum, so both metrics have the same value.
-        page.writeMetric(
-            "etcd_server_slow_read_indexes_total", .counter, counters.readsFailed,
-            help: "Number of linearizable reads whose ReadIndex request timed out.")
-        page.writeMetric(
-            "etcd_server_read_indexes_failed_total", .counter, counters.readsFailed,
-            help: "Number of linearizable reads whose ReadIndex request timed out.")
+        for name in ["etcd_server_slow_read_indexes_total", "etcd_server_read_indexes_failed_total"] {
+            page.writeMetric(
+                name, .counter, counters.readsFailed, help: "Number of linearizable reads whose ReadIndex request timed out.")
+        }
         page.writeMetric(
             "etcd_server_heartbeat_send_failures_total", .counter, counters.lateHeartbeats,
             help: "Number of heartbeat rounds that started more than one heartbeat interval late.")
@@ -341,15 +339,10 @@ final class PrometheusHandler {
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
         // Monitoring templates for etcd 3.4 still use the second name.
         for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
-            page.writeMetric(
-                prefix + "range_total", .counter, counters.ranges,
-                help: "Number of v3 range operations, including those in transactions.")
-            page.writeMetric(
-                prefix + "put_total", .counter, counters.puts,
-                help: "Number of v3 put operations, including those in transactions.")
-            page.writeMetric(
-                prefix + "delete_total", .counter, counters.deletions,
-                help: "Number of v3 delete operations, including those in transactions.")
+            for (name, count) in [("range", counters.ranges), ("put", counters.puts), ("delete", counters.deletions)] {
+                let help = "Number of v3 \(name) operations, including those in transactions."
+                page.writeMetric(prefix + name + "_total", .counter, count, help: help)
+            }
             page.writeMetric(
                 prefix + "txn_total", .counter, counters.transactions,
                 help: "Number of v3 transactions with more than one operation.")

@@ -2,11 +2,11 @@ import Codec
 import HTTPTransport
 import Manual
 import Members
+import NIOConcurrencyHelpers
 import NIOCore
 import PeerTransport
 import Raft
 import Recovery
-import Synchronization
 
 /// Tries the peer handshake with the other members of an import, in both directions. It is the real transport, which ends each
 /// connection once the peer has identified itself. Used on the main thread.
@@ -20,19 +20,15 @@ final class HandshakeProbe {
         func failures(of member: UInt64) -> [PeerLogEvent] {
             failures[member, default: [:]].sorted { $0.key < $1.key }.map(\.value)
         }
-    }
-
-    private final class Recorder: Sendable {
-        let findings = Mutex(Findings())
 
         /// A host that dials in can invent member IDs.
         private static let maxMembers = 1024
 
-        func record(reached member: MemberID) {
-            findings.withLock { if $0.reached.count < Self.maxMembers { $0.reached.insert(member.value) } }
+        mutating func record(reached member: MemberID) {
+            if reached.count < Self.maxMembers { reached.insert(member.value) }
         }
 
-        func record(_ event: PeerLogEvent) {
+        mutating func record(_ event: PeerLogEvent) {
             let url: String
             switch event {
             case .rejectedBy(let member, let rejection, _, _):
@@ -42,29 +38,27 @@ final class HandshakeProbe {
             case .unreachable(_, let text, _), .unusableURL(_, let text, _), .answeredWithHTTP(_, let text, _): url = text
             default: return
             }
-            findings.withLock { $0.failures[event.member.value, default: [:]][url] = event }
+            failures[event.member.value, default: [:]][url] = event
         }
     }
 
-    private let recorder: Recorder
+    private let state = NIOLockedValueBox(Findings())
     private let links: NIOLoopBound<PeerLinks>
 
     /// - Parameter listen: Installs the protocol on the peer port. Runs on the event loop.
     init(as own: ImportVote, client: PeerClient, listen: @escaping @Sendable (SecondaryProtocol) -> Void) throws {
-        let recorder = Recorder()
         let program = MemberProgram(release: BuildVersion.etclite, etcdVersion: BuildVersion.etcdCompatibility)
         let identity = PeerIdentity(cluster: ClusterID(own.cluster), member: MemberID(own.member), program: program)
-        self.recorder = recorder
-        links = try client.loop.submit { () -> NIOLoopBound<PeerLinks> in
+        links = try client.loop.submit { [state] () -> NIOLoopBound<PeerLinks> in
             var limits = PeerLimits()
             (limits.localAddress, limits.logIntervalSeconds) = (client.localAddress, 0)
             let reason = "it is importing etcd's data"
             let handlers = PeerHandlers(
                 accept: { handshake in
-                    recorder.record(reached: handshake.from)
+                    state.withLockedValue { $0.record(reached: handshake.from) }
                     return HandshakeRejection(.busy, reason)
-                }, received: { _, _ in }, event: { _ in }, log: { recorder.record($0) }, snapshotOffered: { _, _ in reason },
-                snapshotReceived: { _, _, _, reply in reply(reason) })
+                }, received: { _, _ in }, event: { _ in }, log: { event in state.withLockedValue { $0.record(event) } },
+                snapshotOffered: { _, _ in reason }, snapshotReceived: { _, _, _, reply in reply(reason) })
             let links = PeerLinks(
                 loop: client.loop, identity: identity, transferDirectory: nil, limits: limits, tls: client.tls, handlers: handlers
             )
@@ -73,7 +67,7 @@ final class HandshakeProbe {
         }.wait()
     }
 
-    var findings: Findings { recorder.findings.withLock { $0 } }
+    var findings: Findings { state.withLockedValue { $0 } }
 
     /// Keeps dialing these members, until the next call. The URLs of a member that is listed several times are combined.
     func dial(_ peers: [ImportVote.Peer]) {

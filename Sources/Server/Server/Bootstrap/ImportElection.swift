@@ -249,16 +249,14 @@ struct ImportElection {
 
 /// Fetches the votes of the other members in rounds.
 private struct VotePoll {
-    private let own: ImportVote
-    private let client: PeerClient
-    private(set) var urls: Set<String>
-    private(set) var rounds = 0
-    private var report = (status: "", due: ContinuousClock.now)
+    let own: ImportVote
+    let client: PeerClient
+    var urls: Set<String>
+    var rounds = 0
+    var report = (status: "", due: ContinuousClock.now)
 
     /// Bounds the addresses that other members can make this one poll.
     private static let maxURLs = 256
-
-    init(own: ImportVote, client: PeerClient, urls: Set<String>) { (self.own, self.client, self.urls) = (own, client, urls) }
 
     static func urls(of peers: [ImportVote.Peer], besides own: ImportVote) -> Set<String> {
         Set(peers.filter { $0.id != own.member }.flatMap(\.peerURLs))

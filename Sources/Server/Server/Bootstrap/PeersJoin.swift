@@ -133,8 +133,7 @@ struct PeersJoin: Sendable {
             let starting = true
         }
         let body = try JSONEncoder().encode(MemberAddBody(peerURLs: peerURLs))
-        var headers = HTTPClientHeaders()
-        headers.append("Content-Type", "application/json")
+        let headers: HTTPClientHeaders = ["Content-Type": "application/json"]
         let response = try await client.send(
             HTTPClientRequest(
                 method: "POST", url: HTTPURL(parsing: clientURL).with(target: "/v2/members"), headers: headers, body: Array(body),

@@ -54,27 +54,18 @@ struct PeerClient: Sendable {
     /// Whether the process is shutting down. Polled before and during each request.
     var isCancelled: @Sendable () -> Bool = { false }
 
-    enum PeerResponseError: Error, CustomStringConvertible {
-        case status(Int)
-        /// The member has not learned the member list yet.
-        case noMembers
-
-        var description: String {
-            switch self {
-            case .status(let status): "status \(status)"
-            case .noMembers: "it does not know the members yet"
-            }
-        }
+    struct ResponseError: Error, CustomStringConvertible {
+        let description: String
     }
 
     /// - Parameter url: A peer URL.
     func cluster(at url: String, seconds: Int) async throws -> RunningCluster {
         let response = try await get("/members", at: url, seconds)
         guard response.status == 200, let id = response.headers["X-Etcd-Cluster-Id"].flatMap({ UInt64($0, radix: 16) }) else {
-            throw PeerResponseError.status(response.status)
+            throw ResponseError(description: "status \(response.status)")
         }
         let members = try CheckedJSON.decode([RunningCluster.Member].self, from: response.body)
-        if members.isEmpty { throw PeerResponseError.noMembers }
+        if members.isEmpty { throw ResponseError(description: "it does not know the members yet") }
         return RunningCluster(clusterID: id, members: members)
     }
 

@@ -2,11 +2,6 @@ import Discovery
 import GoCompat
 
 extension ServerConfiguration {
-    /// The URLs of the other members, sorted.
-    private func otherURLs(_ cluster: InitialCluster) -> [String] {
-        cluster.members.filter { $0.name != name }.flatMap(\.peerURLs).map(\.text).sorted()
-    }
-
     /// Fetches the cluster and member IDs of a running cluster to which this member was added.
     ///
     /// - Parameter discovered: The members, when they come from discovery instead of `--initial-cluster`.
@@ -16,7 +11,7 @@ extension ServerConfiguration {
     ) throws -> BootstrapCluster {
         let cluster = try discovered ?? parseInitialCluster()
         try verify(cluster, hostEnvironment)
-        let urls = otherURLs(cluster)
+        let urls = cluster.members.filter { $0.name != name }.flatMap(\.peerURLs).map(\.text).sorted()
         let found = try client.wait { () async -> RunningCluster? in
             for url in urls {
                 do {
@@ -47,20 +42,16 @@ extension ServerConfiguration {
         var local: RunningCluster.Member?
         for member in running.members.sorted(by: { $0.id < $1.id }) {
             let urls = member.peerURLs.compactMap { try? EndpointURL(parsing: $0[...]) }.sorted { $0.text < $1.text }
-            var last = ""
+            var difference: String?
             let index = unmatched.firstIndex { candidate in
-                guard let difference = InitialCluster.difference(urls, candidate.peerURLs, resolve: hostEnvironment.resolve)
-                else {
-                    return true
-                }
-                last = difference
-                return false
+                difference = InitialCluster.difference(urls, candidate.peerURLs, resolve: hostEnvironment.resolve)
+                return difference == nil
             }
             guard let index else {
                 throw .fatal(
                     "error validating peerURLs \(running.text): PeerURLs: no match found for existing member "
                         + "(\(MemberIdentity.text(member.id)), [\(member.peerURLs.joined(separator: " "))]), "
-                        + "last resolver error (\(last))")
+                        + "last resolver error (\(difference ?? ""))")
             }
             let matched = unmatched.remove(at: index)
             if matched.name == name { local = member }

@@ -33,7 +33,7 @@ struct ConfigFile {
     /// - Parameter text: The contents of the file.
     /// - Throws: `.verification` for invalid YAML or a wrong type, `.plain` for invalid URLs, both with etcd's messages.
     mutating func merge(_ text: String) throws(StartupError) {
-        let documents = try parse(text)
+        let documents = try YAMLNode.parse(text)
         guard let root = documents.first else { return }
         guard let mapping = root.isNull ? [] : root.mapping else {
             throw wrongType(root, "Go value of type embed.configYAML")
@@ -88,14 +88,6 @@ struct ConfigFile {
             } else {
                 try mergeValue(node, key: key, optionName: key)
             }
-        }
-    }
-
-    private func parse(_ text: String) throws(StartupError) -> [YAMLNode] {
-        do {
-            return try YAMLNode.parse(text)
-        } catch {
-            throw .verification("error converting YAML to JSON: yaml: \(error)")
         }
     }
 
@@ -215,19 +207,11 @@ struct ConfigFile {
             // Accept unquoted values too: YAML reads `proxy: off` as a boolean.
             guard text.isEmpty || choices.contains(text) else { throw badChoice(option, text) }
             return text
-        case .urls, .origins:
+        case .text, .path, .list, .urls, .origins, .featureGates, .address, .bindAddress:
             guard jsonType(node) == "string" else { throw wrongType(node, target) }
-            if !text.isEmpty, let problem = OptionValue.validationError(text, option.kind) {
-                throw .plain("unexpected error setting up \(option.name): \(problem)")
-            }
-            return text
-        case .featureGates:
-            guard jsonType(node) == "string" else { throw wrongType(node, target) }
-            if let problem = OptionValue.validationError(text, option.kind) { throw .verification(problem) }
-            return text
-        case .text, .path, .list, .address, .bindAddress:
-            guard jsonType(node) == "string" else { throw wrongType(node, target) }
-            return text
+            guard let problem = OptionValue.validationError(text, option.kind) else { return text }
+            if option.kind == .featureGates { throw .verification(problem) }
+            throw .plain("unexpected error setting up \(option.name): \(problem)")
         }
     }
 

@@ -7,21 +7,24 @@ struct DataDirectorySurvey {
     let holdsMember: Bool
     /// Whether the directory belongs to a proxy. If so, the process runs as a proxy regardless of the flags.
     let holdsProxy: Bool
-    let notices: [StartupLogEvent]
+    private(set) var notices: [StartupLogEvent] = []
 
     /// - Throws: `.fatal` if this version cannot use the directory.
-    init(_ directory: String, importsEtcd: Bool = false, hostEnvironment: HostEnvironment)
-        throws(StartupError)
-    {
+    init(_ directory: String, importsEtcd: Bool, hostEnvironment: HostEnvironment) throws(StartupError) {
         let names = try Self.names(in: directory, hostEnvironment)
         let unexpected = names.filter { !["member", "proxy", "fixtures", "etcd-original", "member.import"].contains($0) }.sorted()
-        notices =
-            Self.permissionWarnings(of: [directory, directory + "/member"], hostEnvironment)
-            + unexpected.map {
-                StartupLogEvent(
-                    .warning, "etcdmain",
-                    "found invalid file/dir \($0) under data dir \(directory) (Ignore this if you are upgrading etcd)")
-            }
+        // Access by group or others may be deliberate, so the mode is not changed.
+        for path in [directory, directory + "/member"] {
+            guard let mode = hostEnvironment.mode(path), mode & 0o077 != 0 else { continue }
+            let text =
+                "check file permission: directory \(GoFormat.quoted(path)) exist, but the permission is \"d\(Self.text(mode))\". "
+                + "The recommended permission is \"-rwx------\" to prevent possible unprivileged access to the data."
+            notices.log(.warning, text, label: "pkg/fileutil")
+        }
+        for name in unexpected {
+            notices.log(
+                .warning, "found invalid file/dir \(name) under data dir \(directory) (Ignore this if you are upgrading etcd)")
+        }
         let files = names.contains("member") ? try Self.names(in: directory + "/member", hostEnvironment) : []
         holdsProxy = names.contains("proxy")
         if holdsProxy {
@@ -41,17 +44,6 @@ struct DataDirectorySurvey {
             throw .fatal(
                 "data dir \(directory) holds files of etcd (member/wal, member/snap); to convert them and keep the original, stop "
                     + "etcd on all members and start each with --import-etcd, or else choose another --data-dir")
-        }
-    }
-
-    /// A warning for each directory that group or others can access. The mode may be deliberate, so it is not changed.
-    private static func permissionWarnings(of directories: [String], _ hostEnvironment: HostEnvironment) -> [StartupLogEvent] {
-        directories.compactMap { directory in
-            guard let mode = hostEnvironment.mode(directory), mode & 0o077 != 0 else { return nil }
-            return StartupLogEvent(
-                .warning, "pkg/fileutil",
-                "check file permission: directory \(GoFormat.quoted(directory)) exist, but the permission is \"d\(Self.text(mode))\". "
-                    + "The recommended permission is \"-rwx------\" to prevent possible unprivileged access to the data.")
         }
     }
 

@@ -11,10 +11,6 @@ enum FeatureGates {
         var option: String?
     }
 
-    struct SyntaxError: Error {
-        let text: String
-    }
-
     static let all = [
         Gate(name: "CompactHashCheck", option: "compact-hash-check-enabled"),
         Gate(name: "FastLeaseKeepAlive", isBeta: true),
@@ -29,20 +25,20 @@ enum FeatureGates {
     ]
 
     /// - Returns: The values by gate name, including `AllAlpha` and `AllBeta`. The last value of a gate counts.
-    static func parse(_ text: String) throws(SyntaxError) -> [String: Bool] {
+    static func parse(_ text: String) throws(FlagError) -> [String: Bool] {
         var values: [String: Bool] = [:]
         for item in Blanks.items(text) {
-            guard let equals = item.firstIndex(of: "=") else { throw SyntaxError(text: "missing bool value for \(item)") }
+            guard let equals = item.firstIndex(of: "=") else { throw FlagError(text: "missing bool value for \(item)") }
             let name = Blanks.items(String(item[..<equals])).joined()
             let word = Blanks.items(String(item[equals...].dropFirst())).joined()
             guard let value = GoLiteral.bool(word) else {
-                throw SyntaxError(
+                throw FlagError(
                     text:
                         "invalid value of \(name)=\(word), err: strconv.ParseBool: parsing \(GoFormat.quoted(word)): invalid syntax"
                 )
             }
             guard ["AllAlpha", "AllBeta"].contains(name) || all.contains(where: { $0.name == name }) else {
-                throw SyntaxError(text: "unrecognized feature gate: \(name)")
+                throw FlagError(text: "unrecognized feature gate: \(name)")
             }
             values[name] = value
         }

@@ -1,5 +1,6 @@
 import Glibc
 import HTTPTransport
+import NIOCore
 import StorageFiles
 
 /// The file system and network queries that startup makes. Tests substitute in-memory versions.
@@ -114,13 +115,10 @@ private enum System {
     @Sendable static func defaultAddress() -> String? {
         withSocket(to: "192.0.2.1", port: "9") { descriptor, target -> String? in
             guard connect(descriptor, target.ai_addr, target.ai_addrlen) == 0 else { return nil }
-            var storage = sockaddr_storage()
-            var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
-            return withUnsafeMutablePointer(to: &storage) { pointer in
-                pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
-                    getsockname(descriptor, address, &length) == 0 ? numeric(address, length) : nil
-                }
-            }
+            var source = sockaddr()
+            var length = socklen_t(MemoryLayout<sockaddr>.size)
+            guard getsockname(descriptor, &source, &length) == 0 else { return nil }
+            return SocketAddress(unsafeBitCast(source, to: sockaddr_in.self)).ipAddress
         } ?? nil
     }
 
@@ -142,13 +140,5 @@ private enum System {
         guard descriptor >= 0 else { return nil }
         defer { close(descriptor) }
         return body(descriptor, first.pointee)
-    }
-
-    private static func numeric(_ address: UnsafeMutablePointer<sockaddr>?, _ length: socklen_t) -> String? {
-        var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-        guard getnameinfo(address, length, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST) == 0 else {
-            return nil
-        }
-        return text.withUnsafeBufferPointer { buffer in buffer.baseAddress.map { String(cString: $0) } }
     }
 }

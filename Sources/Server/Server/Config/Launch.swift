@@ -1,4 +1,5 @@
 import GoCompat
+import Logging
 import Manual
 
 /// The result of parsing the options: run the server, or print a text and exit.
@@ -25,12 +26,15 @@ package func launch(
     }
 }
 
-/// Parses the same command line again, to pick up changes in the config file. Returns nil if it only prints a text.
-package func currentConfiguration(arguments: [String], environment: [String: String]) throws(StartupError) -> ServerConfiguration?
-{
+/// Parses the same command line again, to pick up changes in the config file. Logs the error and returns nil if that fails.
+func reloadConfiguration(_ arguments: [String], _ environment: [String: String]) -> ServerConfiguration? {
     var attempt = LaunchAttempt(hostEnvironment: .live)
-    guard case .run(let configuration, _) = try attempt.configure(arguments, environment) else { return nil }
-    return configuration
+    do throws(StartupError) {
+        if case .run(let configuration, _) = try attempt.configure(arguments, environment) { return configuration }
+    } catch {
+        Logger(label: "etcdmain").error("cannot reload the configuration, keeping the current one: \(error.reason)")
+    }
+    return nil
 }
 
 private struct LaunchAttempt {
@@ -65,7 +69,7 @@ private struct LaunchAttempt {
         var configuration = ServerConfiguration(settings, hostEnvironment: hostEnvironment)
         configuration.joinPeers = try LegacyAddresses.peers(
             settings, own: configuration.initialAdvertisePeerURLs, hostEnvironment: hostEnvironment)
-        notices += identityLines(configuration, settings)
+        logIdentity(configuration, settings)
         let survey = try DataDirectorySurvey(
             configuration.dataDirectory, importsEtcd: configuration.importsEtcd,
             hostEnvironment: hostEnvironment)
@@ -135,33 +139,30 @@ private struct LaunchAttempt {
         return settings
     }
 
-    private func identityLines(_ configuration: ServerConfiguration, _ settings: Settings) -> [StartupLogEvent] {
-        var lines = [
-            StartupLogEvent(.info, "etcdmain", "etcd Version: \(BuildVersion.etcdCompatibility)"),
-            StartupLogEvent(.info, "etcdmain", "etclite Version: \(BuildVersion.etclite)"),
-            StartupLogEvent(.info, "etcdmain", "Git SHA: \(BuildVersion.commit)"),
-        ]
+    private mutating func logIdentity(_ configuration: ServerConfiguration, _ settings: Settings) {
+        notices.log(.info, "etcd Version: \(BuildVersion.etcdCompatibility)")
+        notices.log(.info, "etclite Version: \(BuildVersion.etclite)")
+        notices.log(.info, "Git SHA: \(BuildVersion.commit)")
         if !BuildVersion.isOptimized {
             let text =
                 "this build is unoptimized, slow, and has test hooks; for real use, install a release or use tools/run --release"
-            lines.log(.warning, text)
+            notices.log(.warning, text)
         }
         if !settings.isGiven("data-dir") {
-            lines.log(.warning, "no data-dir provided, using default data-dir ./\(configuration.dataDirectory)")
+            notices.log(.warning, "no data-dir provided, using default data-dir ./\(configuration.dataDirectory)")
         }
         let advertised = configuration.initialAdvertisePeerURLs + configuration.advertiseClientURLs
         let configured = settings.urls("initial-advertise-peer-urls") + settings.urls("advertise-client-urls")
         if let url = advertised.first(where: { !configured.contains($0) }) {
-            lines.log(.info, "advertising using detected default host \(GoFormat.quoted(url.host))")
+            notices.log(.info, "advertising using detected default host \(GoFormat.quoted(url.host))")
         }
-        return lines
     }
 
     func report(_ failure: StartupError) -> Launch {
         var stderr = lines(notices)
         switch failure {
         case .usage(let text):
-            stderr += text + "\n" + HelpText.usage
+            return .exit(code: 2, stdout: "", stderr: stderr + text + "\n" + HelpText.usage)
         case .verification(let reason, let further):
             let messages = ["error verifying flags, \(reason). See 'etcd --help'."] + further
             stderr += lines(messages.map { StartupLogEvent(.error, "etcdmain", $0) })
@@ -170,7 +171,7 @@ private struct LaunchAttempt {
         case .fatal(let text):
             stderr += lines([StartupLogEvent(.critical, "etcdmain", NextStep.help.appended(to: text))])
         }
-        return .exit(code: failure.exitCode, stdout: "", stderr: stderr)
+        return .exit(code: 1, stdout: "", stderr: stderr)
     }
 
     private func lines(_ notices: [StartupLogEvent]) -> String {

@@ -29,8 +29,9 @@ enum LegacyAddresses {
     /// - Throws: `.verification` when a legacy flag and its replacement are both set.
     static func translate(_ settings: inout Settings, hostEnvironment: HostEnvironment) throws(StartupError) {
         for flags in ports {
-            try rejectIfBothSet(flags.advertise, flags.address, settings)
-            try rejectIfBothSet(flags.listen, flags.bindAddress, settings)
+            for (new, old) in [(flags.advertise, flags.address), (flags.listen, flags.bindAddress)] where settings.isGiven(old) {
+                if settings.isGiven(new) { throw .verification("Set only one of flags -\(new) and -\(old)") }
+            }
             guard settings.isGiven(flags.address) || settings.isGiven(flags.bindAddress) else { continue }
             let source = settings.source(of: flags.address) ?? settings.source(of: flags.bindAddress) ?? .flag
             let given = settings.isGiven(flags.address) ? settings.text(flags.address) : flags.defaultAddress
@@ -85,11 +86,5 @@ enum LegacyAddresses {
 
     private static func url(_ host: String, _ port: UInt16, isEncrypted: Bool) -> String {
         "\(isEncrypted ? "https" : "http")://\(HostAndPort.bracketed(host)):\(port)"
-    }
-
-    private static func rejectIfBothSet(_ new: String, _ old: String, _ settings: Settings) throws(StartupError) {
-        if settings.isGiven(new), settings.isGiven(old) {
-            throw .verification("Set only one of flags -\(new) and -\(old)")
-        }
     }
 }

@@ -3,24 +3,15 @@ import Logging
 
 /// The logging options.
 extension ServerConfiguration {
-    package enum LogLevel: String, CaseIterable, Sendable {
-        case debug, info, warn, error, dpanic, panic, fatal
-
-        /// Accepts what Go's `zap` accepts: any case, and `warning`.
-        init?(named name: String) {
-            let name = name.lowercased()
-            self.init(rawValue: name == "warning" ? "warn" : name)
-        }
-
-        /// swift-log has nothing above critical.
-        package var loggerLevel: Logger.Level {
-            switch self {
-            case .debug: .debug
-            case .info: .info
-            case .warn: .warning
-            case .error: .error
-            case .dpanic, .panic, .fatal: .critical
-            }
+    /// Accepts what Go's `zap` accepts, in any case. swift-log has nothing above critical.
+    static func logLevel(named name: String) -> Logger.Level? {
+        switch name.lowercased() {
+        case "debug": .debug
+        case "info": .info
+        case "warn", "warning": .warning
+        case "error": .error
+        case "dpanic", "panic", "fatal": .critical
+        default: nil
         }
     }
 

@@ -1,5 +1,6 @@
 import Discovery
 import GoCompat
+import Logging
 import TLS
 
 /// The server's configuration: the validated options, and what follows from them and from the host. Created by `launch`.
@@ -73,7 +74,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// The number of connection loops; nil to derive it from the usable cores.
     var ioThreads: Int? { Int(settings.text("io-threads")) }
 
-    var logLevel: LogLevel { settings.boolean("debug") ? .debug : LogLevel(named: settings.text("log-level")) ?? .info }
+    var logLevel: Logger.Level { settings.boolean("debug") ? .debug : Self.logLevel(named: settings.text("log-level")) ?? .info }
     var logFormat: LogFormat { Self.logFormat(settings) }
     /// Nil unless log files are rotated.
     var logRotation: LogRotation? { try? Self.logRotation(settings) }

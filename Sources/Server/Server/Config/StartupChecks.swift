@@ -96,9 +96,8 @@ enum StartupChecks {
         }
         _ = try ServerConfiguration.logRotation(settings)
         let level = settings.text("log-level")
-        guard level.isEmpty || ServerConfiguration.LogLevel(named: level) != nil else {
-            let known = ServerConfiguration.LogLevel.allCases.filter { $0 != .dpanic }.map { GoFormat.quoted($0.rawValue) }
-                .joined(separator: ", ")
+        guard level.isEmpty || ServerConfiguration.logLevel(named: level) != nil else {
+            let known = #""debug", "info", "warn", "error", "panic", "fatal""#
             throw .verification("unknown log-level \(GoFormat.quoted(level)) (only supports \(known))")
         }
     }
@@ -108,8 +107,7 @@ enum StartupChecks {
         let election = settings.unsigned("election-timeout")
         if heartbeat == 0 { throw .verification("--heartbeat-interval must be >0 (set to 0ms)") }
         if election == 0 { throw .verification("--election-timeout must be >0 (set to 0ms)") }
-        let minElection = heartbeat.multipliedReportingOverflow(by: 5)
-        if minElection.overflow || minElection.partialValue > election {
+        if heartbeat > election / 5 {
             throw .verification(
                 "--election-timeout[\(election)ms] should be at least as 5 times as --heartbeat-interval[\(heartbeat)ms]"
             )
@@ -138,8 +136,7 @@ enum StartupChecks {
         guard ioThreads == "auto" || Int(ioThreads).map({ (1...64).contains($0) }) == true else {
             throw .verification("--io-threads must be auto or between 1 and 64 (set to \(ioThreads))")
         }
-        if settings.isGiven("memory-budget"), !MemoryPlan.allowedBytes.contains(Int(clamping: settings.unsigned("memory-budget")))
-        {
+        if settings.isGiven("memory-budget"), !MemoryPlan.allowedBytes.contains(settings.count("memory-budget")) {
             throw .verification("--memory-budget must be between 16 MiB and 1 PiB; give it in bytes, such as 1073741824")
         }
         let bounds: [(name: String, values: ClosedRange<UInt64>)] = [
@@ -198,7 +195,10 @@ enum StartupChecks {
             case .ignored(let reason):
                 notices.log(.warning, "--\(option.name) has no effect: \(reason)")
             case .bootstrapOnly:
-                if !isBootstrapping { notices.append(ignoredOptionWarning(option, memberDirectory)) }
+                if isBootstrapping { continue }
+                let subject = option.name == "discovery" ? "discovery token" : "--\(option.name)"
+                let text = "\(subject) ignored since a cluster has already been initialized"
+                notices.log(.warning, "\(text). Valid log found at \(GoFormat.quoted(memberDirectory))", label: "etcdserver")
             }
         }
         for name in ["peers", "peers-file"] where isBootstrapping && settings.isGiven(name) {
@@ -222,14 +222,6 @@ enum StartupChecks {
             )
         }
         return notices
-    }
-
-    private static func ignoredOptionWarning(_ option: Option, _ memberDirectory: String) -> StartupLogEvent {
-        let subject = option.name == "discovery" ? "discovery token" : "--\(option.name)"
-        return StartupLogEvent(
-            .warning, "etcdserver",
-            "\(subject) ignored since a cluster has already been initialized. "
-                + "Valid log found at \(GoFormat.quoted(memberDirectory))")
     }
 
     private static func verifyCompaction(_ settings: Settings) throws(StartupError) -> [StartupLogEvent] {

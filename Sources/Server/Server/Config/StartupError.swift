@@ -9,13 +9,6 @@ package enum StartupError: Error, Equatable, Sendable {
     /// A critical log line; exit code 1.
     case fatal(String)
 
-    package var exitCode: Int32 {
-        switch self {
-        case .usage: 2
-        case .verification, .plain, .fatal: 1
-        }
-    }
-
     /// The main message, without further lines.
     package var reason: String {
         switch self {

@@ -139,38 +139,35 @@ enum TLSOptions {
         var notices = clients(settings).cipherSuites.filter { $0.kind == .weak }.map {
             StartupLogEvent(.warning, "embed", "--cipher-suites: \($0.name) is too weak and is not offered")
         }
+        func warn(_ text: String) { notices.log(.warning, text, label: "embed") }
         for (prefix, kind, urls) in [
             ("", "client", settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls")),
             ("peer-", "peer", settings.urls("listen-peer-urls")),
         ] {
             if settings.boolean(prefix + "auto-tls"), settings.isGiven(prefix + "cert-file") {
-                notices.log(.warning, "ignoring \(kind) auto TLS since certs given", label: "embed")
+                warn("ignoring \(kind) auto TLS since certs given")
             }
             let tls = prefix.isEmpty ? clients(settings) : peers(settings)
             if tls.requiresCertificate, tls.trustedCAFile == nil {
-                notices.log(
-                    .warning,
-                    "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts",
-                    label: "embed")
+                warn(
+                    "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts"
+                )
             }
             for url in urls where !url.scheme.isEncrypted {
                 if settings.isGiven(prefix + "cert-file") {
-                    notices.log(
-                        .warning,
-                        "The scheme of \(kind) url \(url.text) is HTTP while peer key/cert files are presented. Ignored \(prefix.isEmpty ? "" : "peer ")key/cert files.",
-                        label: "embed")
+                    warn(
+                        "The scheme of \(kind) url \(url.text) is HTTP while peer key/cert files are presented. Ignored \(prefix.isEmpty ? "" : "peer ")key/cert files."
+                    )
                 }
                 if settings.boolean(prefix + "client-cert-auth") {
-                    notices.log(
-                        .warning,
+                    warn(
                         "The scheme of \(kind) url \(url.text) is HTTP while client cert auth (--\(prefix)client-cert-auth) is enabled. "
-                            + "Ignored client cert auth for this url.", label: "embed")
+                            + "Ignored client cert auth for this url.")
                 }
                 guard kind == "peer", !url.scheme.isSocketFile, !url.isLoopback else { continue }
-                notices.log(
-                    .warning,
+                warn(
                     "\(url.text) accepts peers without TLS: any host that reaches it can read all data and act as a member. Use https and "
-                        + "--peer-client-cert-auth, or an isolated network.", label: "embed")
+                        + "--peer-client-cert-auth, or an isolated network.")
             }
         }
         return notices

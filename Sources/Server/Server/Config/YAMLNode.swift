@@ -15,10 +15,6 @@ struct YAMLNode {
         let value: YAMLNode
     }
 
-    struct ParseError: Error, CustomStringConvertible {
-        let description: String
-    }
-
     /// Exactly one of these three is set. A mapping has its merge keys (`<<`) resolved, and may repeat a key.
     private(set) var scalar: Scalar?
     private(set) var sequence: [YAMLNode]?
@@ -60,7 +56,7 @@ struct YAMLNode {
     private var plainText: String? { scalar.flatMap { $0.isPlain ? $0.string : nil } }
 
     /// Parses a stream into its documents.
-    static func parse(_ text: String) throws(ParseError) -> [YAMLNode] {
+    static func parse(_ text: String) throws(StartupError) -> [YAMLNode] {
         let reader = try Reader(text)
         _ = try reader.next()
         var documents: [YAMLNode] = []
@@ -69,6 +65,10 @@ struct YAMLNode {
             _ = try reader.next()
         }
         return documents
+    }
+
+    private static func syntaxError(_ text: String) -> StartupError {
+        .verification("error converting YAML to JSON: yaml: \(text)")
     }
 
     /// The parts of a libyaml event that outlive it.
@@ -96,7 +96,7 @@ struct YAMLNode {
             }
         }
 
-        func error(_ problem: String) -> ParseError { ParseError(description: "line \(line): \(problem)") }
+        func error(_ problem: String) -> StartupError { syntaxError("line \(line): \(problem)") }
     }
 
     /// Builds nodes from libyaml's events.
@@ -108,11 +108,11 @@ struct YAMLNode {
         /// Bounds the work of merge keys, which aliases can multiply.
         private var mergeBudget = 100_000
 
-        init(_ text: String) throws(ParseError) {
+        init(_ text: String) throws(StartupError) {
             // One more byte, so that empty input has an address too.
             input = .allocate(capacity: text.utf8.count + 1)
             _ = input.initialize(from: text.utf8)
-            guard yaml_parser_initialize(parser) == 1 else { throw ParseError(description: "out of memory") }
+            guard yaml_parser_initialize(parser) == 1 else { throw syntaxError("out of memory") }
             yaml_parser_set_input_string(parser, input.baseAddress, input.count - 1)
         }
 
@@ -122,19 +122,19 @@ struct YAMLNode {
             input.deallocate()
         }
 
-        func next() throws(ParseError) -> Event {
+        func next() throws(StartupError) -> Event {
             var event = yaml_event_t()
             guard yaml_parser_parse(parser, &event) == 1 else {
                 let problem = parser.pointee.problem.map { String(cString: $0) } ?? "cannot be read"
                 let hasLine = parser.pointee.error != YAML_READER_ERROR
-                throw ParseError(description: hasLine ? "line \(parser.pointee.problem_mark.line + 1): \(problem)" : problem)
+                throw syntaxError(hasLine ? "line \(parser.pointee.problem_mark.line + 1): \(problem)" : problem)
             }
             defer { yaml_event_delete(&event) }
             return Event(event)
         }
 
         /// Reads the next node; nil at the end of the enclosing sequence or mapping.
-        func node(depth: Int) throws(ParseError) -> YAMLNode? {
+        func node(depth: Int) throws(StartupError) -> YAMLNode? {
             let event = try next()
             var node = YAMLNode()
             switch event.type {
@@ -160,7 +160,7 @@ struct YAMLNode {
         }
 
         /// A mapping's own keys take precedence over merged ones, and earlier merged mappings over later ones.
-        private func pairs(_ nodes: [YAMLNode], at event: Event) throws(ParseError) -> [Pair] {
+        private func pairs(_ nodes: [YAMLNode], at event: Event) throws(StartupError) -> [Pair] {
             let all = stride(from: 1, to: nodes.count, by: 2).map { Pair(key: nodes[$0 - 1], value: nodes[$0]) }
             var pairs = all.filter { $0.key.plainText != "<<" }
             for merge in all where merge.key.plainText == "<<" {

@@ -1,3 +1,4 @@
+import Background
 import Glibc
 import Logging
 import Repair
@@ -29,13 +30,9 @@ final class HealingRestart: Sendable {
         (self.configuration, self.arguments, self.environment) = (configuration, arguments, environment)
     }
 
-    /// After a restart, the kernel calls the process `exe`. Call this before any thread is created.
+    /// After a restart, the kernel calls the process `exe`. Call this on the main thread, before any thread is created.
     static func restoreProcessName(_ environment: [String: String]) {
-        guard let name = environment[nameVariable] else { return }
-        let file = open("/proc/self/comm", O_WRONLY | O_CLOEXEC)
-        guard file >= 0 else { return }
-        FileOutput.write(name, to: file)
-        close(file)
+        if let name = environment[nameVariable] { WorkerThread.nameCurrentThread(name) }
     }
 
     /// A restart would lose the signal that has asked for the shutdown.

@@ -12,7 +12,6 @@ final class Certificates: Sendable {
     let clients: TLSPolicy?
     /// Also used to dial peers. Trusts the system's CAs when no peer TLS option is set.
     let peers: TLSPolicy
-    private let isPeerSet: Bool
     private let log = Logger(label: "embed")
 
     /// The interval at which the files are checked for changes.
@@ -39,11 +38,10 @@ final class Certificates: Sendable {
                 (peers.certificateFile, peers.keyFile) = try Self.ensureAutoCertificate(
                     "peer", for: configuration.listenPeerURLs, configuration)
             }
-            isPeerSet = !peers.isEmpty
             self.clients =
                 clients.isEmpty
                 ? nil : try Self.load(clients, isNeeded: configuration.usesClientTLSFiles || configuration.isProxy)
-            self.peers = isPeerSet ? try TLSPolicy(peers) : .system
+            self.peers = peers.isEmpty ? .system : try TLSPolicy(peers)
         } catch {
             throw .fatal(error.description)
         }
@@ -78,7 +76,7 @@ final class Certificates: Sendable {
     // MARK: Reloading
 
     private var policies: [(name: String, policy: TLSPolicy)] {
-        (clients.map { [("client", $0)] } ?? []) + (isPeerSet ? [("peer", peers)] : [])
+        (clients.map { [("client", $0)] } ?? []) + (peers.settings.isEmpty ? [] : [("peer", peers)])
     }
 
     /// Starts polling the files for changes, on a separate thread because reading may block.
@@ -86,19 +84,13 @@ final class Certificates: Sendable {
         guard !policies.isEmpty else { return }
         warnAboutExpiry()
         WorkerThread(name: "certificates") { [weak self] in
-            var polls = 0
-            while true {
+            for polls in 1... {
                 sleep(Self.pollSeconds)
                 guard let self else { return }
-                polls += 1
-                self.pollFiles(isWarningDue: polls % Self.pollsBetweenWarnings == 0)
+                for (name, policy) in policies { logOutcome(policy.poll(), of: name) }
+                if polls % Self.pollsBetweenWarnings == 0 { warnAboutExpiry() }
             }
         }.detach()
-    }
-
-    private func pollFiles(isWarningDue: Bool) {
-        for (name, policy) in policies { logOutcome(policy.poll(), of: name) }
-        if isWarningDue { warnAboutExpiry() }
     }
 
     /// Reloads the files now. May block, so it must not run on the event loop.

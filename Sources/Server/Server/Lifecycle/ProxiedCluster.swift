@@ -83,13 +83,10 @@ struct ProxyClusterFile: Sendable {
     func read() throws(StartupError) -> [String]? {
         switch HostEnvironment.live.readFile(path) {
         case .text(let text):
-            do {
-                return try CheckedJSON.decode(Content.self, from: text.utf8).PeerURLs
-            } catch {
-                throw .fatal(
-                    "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags. To do so, run: rm \(NextStep.quoted(path))"
-                )
-            }
+            if let content = try? CheckedJSON.decode(Content.self, from: text.utf8) { return content.PeerURLs }
+            throw .fatal(
+                "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags. To do so, run: rm \(NextStep.quoted(path))"
+            )
         case .failed(let reason):
             guard FileOperations.exists(path) else { return nil }
             throw .fatal("open \(path): \(reason)")

@@ -34,7 +34,7 @@ final class ServerLifecycle: @unchecked Sendable {
     private let environment: [String: String]
     private let isReady = Atomic<Bool>(false)
     private let embed = Logger(label: "embed")
-    private var lifecycleLog: LifecycleLog { LifecycleLog(configuration) }
+    private var lifecycleLog: LifecycleLog { LifecycleLog(configuration: configuration) }
     private let loopTurns = LoopTurns()
     private let group: MultiThreadedEventLoopGroup
     let loop: any EventLoop
@@ -355,9 +355,7 @@ final class ServerLifecycle: @unchecked Sendable {
             return try configuration.joinExistingCluster(discovered?.cluster, using: client) { log.warning("\($0)") }
         }
         try discover()
-        let bootstrap =
-            try discovered.map { found throws(StartupError) in try configuration.bootstrapCluster(found.cluster) }
-            ?? configuration.bootstrapCluster()
+        let bootstrap = try configuration.bootstrapCluster(discovered?.cluster ?? configuration.parseInitialCluster())
         guard bootstrap.members.count > 1 else { return bootstrap }
         let quorum = BootstrapQuorum(bootstrap: bootstrap, client: client) { log.notice("\($0)") }
         try loop.submit { self.peerGate.open(quorum.makeHandler(self.api)) }.wait()
@@ -431,7 +429,7 @@ final class ServerLifecycle: @unchecked Sendable {
         // Lines logged so far belong in the old file.
         ProcessLog.flush()
         for problem in ProcessLog.reopen() { log.error("cannot reopen the log, continuing in the old file: \(problem)") }
-        if let level = read()?.logLevel.loggerLevel, level != LogThreshold.current {
+        if let level = read()?.logLevel, level != LogThreshold.current {
             LogThreshold.current = level
             log.notice("log level = \(level)")
         }
@@ -552,15 +550,11 @@ extension ServerLifecycle {
 
     /// The TLS policy for connections to members: the client certificate if there is one, else the peer certificate. With
     /// `--auto-tls` the members' certificates are self-signed, so they are not verified.
-    private func upstreamTLSPolicy() throws(StartupError) -> TLSPolicy {
+    private func upstreamTLSPolicy() throws(TLSError) -> TLSPolicy {
         guard configuration.clientAutoTLS else { return certificates?.clients ?? certificates?.peers ?? .system }
         var settings = configuration.clientTLS
         settings.trustsAnyServer = true
-        do throws(TLSError) {
-            return try TLSPolicy(settings)
-        } catch {
-            throw .fatal(error.description)
-        }
+        return try TLSPolicy(settings)
     }
 }
 

@@ -24,25 +24,14 @@ package enum ClassicLogLine {
         let length = strftime(&date, date.count, "%Y-%m-%d %H:%M:%S.", &fields)
         var line = date.prefix(length).map(UInt8.init(truncatingIfNeeded:))
         line.append(contentsOf: String(1_000_000 + microseconds).utf8.suffix(6))
-        line.append(contentsOf: [UInt8(ascii: " "), letter(level)])
-        line.append(contentsOf: " | ".utf8)
+        let letter = max(level, .debug).rawValue.prefix(1).uppercased()
+        line.append(contentsOf: " \(letter) | ".utf8)
         append(label, to: &line)
         line.append(contentsOf: ": ".utf8)
         append(text, to: &line)
         if text.utf8.count > maxTextBytes { line.append(contentsOf: "... (\(text.utf8.count) bytes)".utf8) }
         line.append(UInt8(ascii: "\n"))
         return line
-    }
-
-    private static func letter(_ level: Logger.Level) -> UInt8 {
-        switch level {
-        case .trace, .debug: UInt8(ascii: "D")
-        case .info: UInt8(ascii: "I")
-        case .notice: UInt8(ascii: "N")
-        case .warning: UInt8(ascii: "W")
-        case .error: UInt8(ascii: "E")
-        case .critical: UInt8(ascii: "C")
-        }
     }
 
     /// Appends the text, truncated and with its control characters escaped.

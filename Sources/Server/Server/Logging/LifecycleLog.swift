@@ -5,10 +5,8 @@ import Manual
 
 /// Logs the steps of start-up and shutdown with the messages and fields of etcd 3.5.
 struct LifecycleLog {
-    private let configuration: ServerConfiguration
+    let configuration: ServerConfiguration
     private let embed = Logger(label: "embed")
-
-    init(_ configuration: ServerConfiguration) { self.configuration = configuration }
 
     func starting(isInitialised: Bool) {
         let entry = ZapEntry(

@@ -1,19 +1,16 @@
 import FoundationEssentials
 import Glibc
 import ReplicaRuntime
+import StorageFiles
 
 /// A log file that can be reopened and rotated. Its descriptor keeps its number, so the writer thread needs no lock.
 final class LogFile: Sendable {
-    struct OpenError: Error {
-        let text: String
-    }
-
     let descriptor: Int32
     private let path: String
     /// Nil unless the file is rotated.
     private let backups: LogBackups?
 
-    init(path: String, rotation: LogRotation?) throws(OpenError) {
+    init(path: String, rotation: LogRotation?) throws(StartupError) {
         self.path = path
         backups = rotation.map { LogBackups(of: path, $0) }
         // As in etcd, only a rotated log gets its directory created. A failure shows when the file is opened.
@@ -23,7 +20,7 @@ final class LogFile: Sendable {
     }
 
     /// Continues in the file that now has the path, from the next write on.
-    func reopen() throws(OpenError) {
+    func reopen() throws(StartupError) {
         let opened = try Self.open(path)
         defer { close(opened) }
         guard dup2(opened, descriptor) >= 0, fcntl(descriptor, F_SETFD, FD_CLOEXEC) >= 0 else { throw Self.error(path) }
@@ -41,7 +38,7 @@ final class LogFile: Sendable {
         backups.startCleanUp()
     }
 
-    private static func open(_ path: String) throws(OpenError) -> Int32 {
+    private static func open(_ path: String) throws(StartupError) -> Int32 {
         let flags = O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK
         var descriptor = Glibc.open(path, O_WRONLY | flags, 0o600)
         // A named pipe whose reader has not started yet. Opening it for reading too neither blocks nor fails (fifo(7)).
@@ -50,7 +47,5 @@ final class LogFile: Sendable {
         return descriptor
     }
 
-    private static func error(_ path: String) -> OpenError {
-        OpenError(text: "open \(path): \(String(cString: strerror(errno)).lowercased())")
-    }
+    private static func error(_ path: String) -> StartupError { .fatal("open \(path): \(FileOperations.errorText(errno))") }
 }

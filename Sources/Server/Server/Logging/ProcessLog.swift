@@ -19,7 +19,7 @@ package enum ProcessLog {
     ///
     /// - Returns: An error message if a log file cannot be opened. The log then goes to the other outputs, or to standard error.
     package static func open(_ configuration: ServerConfiguration) -> String? {
-        LogThreshold.current = configuration.logLevel.loggerLevel
+        LogThreshold.current = configuration.logLevel
         let format = configuration.logFormat
         var (new, openError) = (State(), String?.none)
         let dropReport: LineWriter.DropReporter = {
@@ -44,7 +44,7 @@ package enum ProcessLog {
                         LineWriter(
                             descriptor: file.descriptor, willWrite: { file.rotateIfFull(adding: $0) }, dropReport: dropReport))
                 } catch {
-                    openError = error.text
+                    openError = error.reason
                 }
             }
         }
@@ -61,11 +61,11 @@ package enum ProcessLog {
     /// - Returns: An error message for each file that cannot be reopened. Those keep their old descriptor.
     package static func reopen() -> [String] {
         state.withLock(\.files).compactMap { file in
-            do throws(LogFile.OpenError) {
+            do throws(StartupError) {
                 try file.reopen()
                 return nil
             } catch {
-                return error.text
+                return error.reason
             }
         }
     }
