@@ -14,6 +14,14 @@ struct InspectCommandTests {
         #expect(outcome.status == 1 && outcome.err.contains("it is probably etcd"), "\(outcome)")
     }
 
+    @Test func duFailsIfTheServerRepeatsItsCursor() async throws {
+        let page = #"{"groups":[],"next":"YQ==","isFiltered":false}"#
+        let outcome = try await StubServer.run(respond: { _, number in .json(number < 10 ? 200 : 500, page) }) { server in
+            await etcdctl3(["--endpoints", server.url, "du"])
+        }
+        #expect(outcome.status == 1 && outcome.out.isEmpty && outcome.err.contains("makes no progress"), "\(outcome)")
+    }
+
     @Test func globalOptionsOfAPI2AreTranslatedUpToTheOperands() {
         let words = ["--no-sync", "-u", "a:b", "--ca-file=f", "history", "--json", "--", "-o"]
         #expect(V2Spelling.translated(words) == ["--user", "a:b", "--cacert=f", "history", "--write-out=json", "--", "-o"])

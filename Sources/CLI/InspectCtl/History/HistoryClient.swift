@@ -231,7 +231,7 @@ final class HistoryClient: HistorySource {
                     guard skip == 0 else { throw CommandError(v3: problems.joined(separator: "\n")) }
                     break
                 }
-                guard (page.after, page.skip) > (after, skip) else { throw Self.invalidResponse(member) }
+                guard (page.after, page.skip) > (after, skip) else { throw Self.noProgress(at: member.endpoint) }
                 (after, skip, isFiltered) = (page.after, page.skip, isFiltered || page.isFiltered)
                 guard page.changes.allSatisfy({ body($0.change(in: space)) }) else { return }
             }
@@ -250,14 +250,14 @@ final class HistoryClient: HistorySource {
             (request.after, request.upTo) = (after, upTo)
             guard let response: Inspect.Differences = try await call(.differences, request, at: member) else { continue }
             let later = response.page(in: space)
-            if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 { throw Self.invalidResponse(member) }
+            if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 { throw Self.noProgress(at: member.endpoint) }
             (page, after, isFiltered) = (page.followed(by: later), upTo, isFiltered || response.isFiltered)
         }
         return page
     }
 
-    private static func invalidResponse(_ member: Member) -> CommandError {
-        CommandError(v3: "\(member.endpoint.text) returned a page that makes no progress; use another endpoint")
+    static func noProgress(at endpoint: V3.Endpoint) -> CommandError {
+        CommandError(v3: "\(endpoint.text) returned a page that makes no progress; use another endpoint")
     }
 }
 

@@ -1,5 +1,4 @@
 import Ctl
-import GoCompat
 import History
 import InspectProto
 import OperatorText
@@ -123,8 +122,11 @@ package struct KeyQuery {
             request.depth = depth
             var usage = emptyUsage(of: keys)
             var isFiltered = false
+            var cursors: Set<[UInt8]> = []
             repeat {
-                let part: Inspect.Usage = try await client.callAny(Inspect.Query.usage.path(in: keys.space), request).response
+                let (part, endpoint): (Inspect.Usage, _) = try await client.callAny(
+                    Inspect.Query.usage.path(in: keys.space), request)
+                if let next = part.next, !cursors.insert(Array(next)).inserted { throw HistoryClient.noProgress(at: endpoint) }
                 part.add(to: &usage)
                 request.cursor = part.next
                 isFiltered = isFiltered || part.isFiltered
