@@ -18,9 +18,7 @@ enum UpgradeCommands {
         ]))
 
     private static func connect(_ invocation: V3.Invocation) async throws -> InspectClient {
-        guard invocation.arguments.isEmpty else {
-            throw CommandError(usage: "this command takes no arguments")
-        }
+        try invocation.requireArguments(0, "this command takes no arguments")
         return try await InspectClient(invocation, usesToken: invocation.keySpace == .v3)
     }
 

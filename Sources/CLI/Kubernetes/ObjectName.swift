@@ -1,5 +1,3 @@
-import GoCompat
-
 /// An object as kubectl's arguments name it: `KIND NAME` or `KIND/NAME`. The kind is singular, plural or a short name, and may
 /// end in its API group.
 package struct ObjectName: Sendable {

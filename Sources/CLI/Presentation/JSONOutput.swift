@@ -53,7 +53,7 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
 
     /// The member for a key's value, or `hidden` for a Kubernetes Secret.
     package static func contents(_ value: [UInt8]) -> JSONValue {
-        ValueDisplay.isSecret(value) ? ["hidden": true] : ["value": JSONBytes(value)]
+        ObjectMetadata(value)?.isSecret == true ? ["hidden": true] : ["value": JSONBytes(value)]
     }
 
     package var json: JSONValue { self }

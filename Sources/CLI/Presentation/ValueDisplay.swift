@@ -30,9 +30,6 @@ package struct ValueDisplay {
         (self.bytes, content, self.modRevision, self.options) = (bytes, Self.classify(bytes), modRevision, options)
     }
 
-    /// Whether JSON output leaves the value out, as the text does with its data.
-    package static func isSecret(_ bytes: [UInt8]) -> Bool { ObjectMetadata(bytes)?.isSecret == true }
-
     private static func classify(_ bytes: [UInt8]) -> Content {
         if let metadata = ObjectMetadata(bytes) { return .kubernetes(metadata) }
         if case .encrypted(let provider) = StoredValue(bytes) { return .encrypted(provider: SafeText.escaped(provider)) }

@@ -1,7 +1,7 @@
 import Glibc
 
 /// The program that the executable was started as.
-package enum InvokedProgram {
+package enum InvokedProgram: Sendable {
     case server, client, recoveryTool, etcdutl
 
     /// Decides by the name in `firstArgument` and the names of the symbolic links that it leads to. A user's own link to
@@ -17,21 +17,13 @@ package enum InvokedProgram {
             guard let target = linkTarget(path) else { break }
             path = target.hasPrefix("/") ? target : String(path.dropLast(fileName(path).count)) + target
         }
-        self = paths.lazy.compactMap { InvokedProgram(name: fileName($0)) }.first ?? .server
+        self = paths.compactMap { path in Self.names.first { fileName(path).hasPrefix($0.key) } }.first?.value ?? .server
     }
 
     /// A suffix is allowed, as in `etcdctl-3.5`.
-    private init?(name: Substring) {
-        if name.hasPrefix("etclitectl") || name.hasPrefix("etcdctl") {
-            self = .client
-        } else if name.hasPrefix("etcliteutl") {
-            self = .recoveryTool
-        } else if name.hasPrefix("etcdutl") {
-            self = .etcdutl
-        } else {
-            return nil
-        }
-    }
+    private static let names: [String: InvokedProgram] = [
+        "etclitectl": .client, "etcdctl": .client, "etcliteutl": .recoveryTool, "etcdutl": .etcdutl,
+    ]
 }
 
 private func fileName(_ path: String) -> Substring { path.split(separator: "/", omittingEmptySubsequences: false).last ?? "" }

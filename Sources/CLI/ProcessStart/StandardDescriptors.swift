@@ -7,7 +7,7 @@ package enum StandardDescriptors {
     package static func open() {
         for descriptor in [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] where fcntl(descriptor, F_GETFD) < 0 {
             // `open` returns the lowest free number, which is this one.
-            _ = systemOpen("/dev/null", O_RDWR)
+            _ = Glibc.open("/dev/null", O_RDWR)
         }
     }
 
@@ -18,6 +18,3 @@ package enum StandardDescriptors {
         _ = write(STDERR_FILENO, bytes, bytes.count)
     }
 }
-
-/// `open(2)`, under a name that `StandardDescriptors.open` does not shadow.
-private func systemOpen(_ path: String, _ flags: Int32) -> Int32 { open(path, flags) }

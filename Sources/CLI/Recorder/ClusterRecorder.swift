@@ -1,12 +1,10 @@
 import EtcdProto
-import FoundationEssentials
 import GRPCTransport
 import Glibc
 import HTTPTransport
 import HistoryStore
 import MVCC
 import NIOCore
-import Raft
 import Recovery
 import ReplicaRuntime
 import StateStore

@@ -1,10 +1,8 @@
 import Glibc
-import History
 import HistoryStore
 import Raft
 import RaftLog
 import Recovery
-import StateStore
 import StateTransfer
 import StorageFiles
 

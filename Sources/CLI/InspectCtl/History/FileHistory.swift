@@ -1,7 +1,6 @@
 import Ctl
 import GoCompat
 import History
-import HistoryStore
 import Kubernetes
 import Recovery
 import StateStore

@@ -2,8 +2,6 @@ import Ctl
 import EtcdProto
 import FoundationEssentials
 import History
-import MVCC
-import SwiftProtobuf
 
 /// The cluster that `revert` and `kube` write to. Only the v3 API is used, so it may be etcd.
 struct TargetCluster {

@@ -21,9 +21,7 @@ enum DeletedCommand {
         ], action: .v3(run))
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
-        guard invocation.arguments.isEmpty else {
-            throw CommandError(usage: "kube deleted takes no argument; select with --since, -n and -l")
-        }
+        try invocation.requireArguments(0, "kube deleted takes no argument; select with --since, -n and -l")
         let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
         let reader = try await DeletionReader(invocation)
         try await reader.read()

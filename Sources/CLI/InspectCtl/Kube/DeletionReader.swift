@@ -1,5 +1,4 @@
 import Ctl
-import GoCompat
 import History
 import Kubernetes
 import MVCC

@@ -1,5 +1,4 @@
 import FoundationEssentials
-import History
 import Kubernetes
 import OperatorText
 import Presentation

@@ -1,7 +1,6 @@
 import Ctl
 import EtcdProto
 import FoundationEssentials
-import GoCompat
 import History
 import Kubernetes
 import Presentation

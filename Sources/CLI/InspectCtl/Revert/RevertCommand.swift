@@ -1,7 +1,6 @@
 import Ctl
 import GoCompat
 import History
-import MVCC
 import OperatorText
 import Presentation
 

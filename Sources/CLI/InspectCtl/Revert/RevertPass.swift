@@ -1,5 +1,3 @@
-import History
-
 /// One pass over the keys of a revert. They come from its saved plan, or for a first preview from the history.
 struct RevertPass {
     let source: RevertSource

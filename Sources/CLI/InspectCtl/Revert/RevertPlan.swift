@@ -3,7 +3,6 @@ import FoundationEssentials
 import Glibc
 import History
 import InspectProto
-import MVCC
 import StorageFiles
 
 /// A private file with all that a revert needs from the history, including the old values.

@@ -1,5 +1,4 @@
 import History
-import MVCC
 
 /// Decides what `revert` does to each changed key, and in which order. Performs no I/O.
 ///

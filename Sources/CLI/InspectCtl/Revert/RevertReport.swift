@@ -1,5 +1,4 @@
 import GoCompat
-import History
 import OperatorText
 import Presentation
 

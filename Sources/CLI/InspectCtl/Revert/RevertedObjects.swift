@@ -1,5 +1,4 @@
 import Ctl
-import History
 import Kubernetes
 import Presentation
 

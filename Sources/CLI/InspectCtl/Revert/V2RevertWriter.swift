@@ -1,5 +1,4 @@
 import Ctl
-import History
 
 /// Reverts v2 nodes one at a time, since v2 has no transactions. Files are guarded by `prevIndex` or `prevExist=false`.
 ///

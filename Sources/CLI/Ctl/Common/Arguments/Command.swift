@@ -36,13 +36,3 @@ package struct Command: Sendable {
         Command(name: name, usage: "Not supported: \(reason)", action: .unsupported(reason: reason, status: status))
     }
 }
-
-/// The flags, options and environment of a running v2 command.
-package struct Invocation: Sendable {
-    let flags: ParsedFlags
-    let options: GlobalOptions
-    let context: ControlContext
-
-    var arguments: [String] { flags.arguments }
-    var console: Console { context.console }
-}

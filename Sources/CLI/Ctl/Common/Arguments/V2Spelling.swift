@@ -1,5 +1,3 @@
-import GoCompat
-
 /// Translates the global options of API 2 for the commands of API 3.
 enum V2Spelling {
     private static let flags = [

@@ -86,11 +86,10 @@ package struct ClusterClient: Sendable {
             let response = try await send(request, to: url, endpoint: endpoint, authorization: authorization, before: deadline)
             guard response.status / 100 == 3 else { return response }
             guard let location = response.headers["Location"] else { throw ClusterError.Attempt(text: "location header not set") }
-            do {
-                url = try HTTPURL(parsing: location)
-            } catch {
+            guard let next = try? HTTPURL(parsing: location) else {
                 throw ClusterError.Attempt(text: "location header not valid URL: \(location)")
             }
+            url = next
         }
         throw ClusterError.Attempt(text: "client: too many redirects")
     }

@@ -23,19 +23,14 @@ package struct ClusterRequest: Equatable, Sendable {
     func target(below base: String) -> String {
         let joined = GoText.pathEscaped(Array(path.utf8) + key)
         let prefix = base.hasSuffix("/") ? String(base.dropLast()) : base
-        let parameters = query.sorted { $0.key < $1.key }
-        guard !parameters.isEmpty else { return prefix + joined }
-        return prefix + joined + "?"
-            + parameters.map { "\($0.key)=\(GoText.queryEscaped($0.value.utf8))" }.joined(separator: "&")
+        return prefix + joined + (query.isEmpty ? "" : "?" + Self.encoded(query.mapValues { Array($0.utf8) }))
     }
 
     /// The encoded form or JSON body.
-    var bodyText: String? {
-        json
-            ?? form.map { fields in
-                fields.sorted { $0.key < $1.key }.map { "\($0.key)=\(GoText.queryEscaped($0.value))" }
-                    .joined(separator: "&")
-            }
+    var bodyText: String? { json ?? form.map(Self.encoded) }
+
+    private static func encoded(_ fields: [String: [UInt8]]) -> String {
+        fields.sorted { $0.key < $1.key }.map { "\($0.key)=\(GoText.queryEscaped($0.value))" }.joined(separator: "&")
     }
 }
 

@@ -33,23 +33,18 @@ struct LegacySnapshot: Sendable {
 
     private let store: V2StoreSnapshot
 
-    /// - Parameter bytes: The contents of the file.
+    /// - Parameter bytes: The contents of the file. The checksum line and the Raft wrapper are optional.
     init(_ bytes: [UInt8]) throws(LegacySnapshotError) {
-        let state = try Self.state(in: bytes)
-        guard let store = try? V2StoreSnapshot(state) else { throw .notASnapshot }
-        self.store = store
-    }
-
-    /// Returns the store's JSON. Verifies and strips the checksum line and the Raft wrapper, if present.
-    private static func state(in bytes: [UInt8]) throws(LegacySnapshotError) -> [UInt8] {
         var rest = bytes[...]
         if bytes.count > 9, bytes[8] == UInt8(ascii: "\n"),
             let checksum = UInt32(String(decoding: bytes[..<8], as: UTF8.self), radix: 16)
         {
             rest = bytes[9...]
-            guard crc32(rest) == checksum else { throw .badChecksum }
+            guard Self.crc32(rest) == checksum else { throw .badChecksum }
         }
-        return (try? CheckedJSON.decode(File.self, from: rest).state).map { Array($0) } ?? Array(rest)
+        let state = (try? CheckedJSON.decode(File.self, from: rest).state).map { Array($0) } ?? Array(rest)
+        guard let store = try? V2StoreSnapshot(state) else { throw .notASnapshot }
+        self.store = store
     }
 
     /// CRC-32 with the IEEE 802.3 polynomial.

@@ -1,5 +1,4 @@
 import GoCompat
-import HTTPTransport
 import OperatorText
 
 /// Helpers for the `member`, `user`, `role` and `auth` commands, whose failed requests exit with status 1.

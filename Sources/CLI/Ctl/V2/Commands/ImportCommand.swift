@@ -1,5 +1,4 @@
 import FoundationEssentials
-import Synchronization
 
 /// The `import` command of etcdctl 2.x: sets every key of an etcd 0.4 snapshot.
 enum ImportCommand {
@@ -32,21 +31,14 @@ enum ImportCommand {
         let count = min(max(given == 0 ? 10 : given, 1), maxClients)
         let client = try await invocation.connect()
         console.line("starting to import snapshot \(file) with \(count) clients")
-        try await set(keys, by: Int(count), client, invocation)
-        console.line("finished importing \(keys.count) keys")
-    }
-
-    private static func set(_ keys: [LegacySnapshot.Key], by count: Int, _ client: ClusterClient, _ invocation: Invocation)
-        async throws
-    {
-        let queue = KeyQueue(keys)
+        let taken = SharedCounter()
         try await withThrowingTaskGroup(of: Void.self) { group in
             for _ in 0..<count {
                 group.addTask {
                     var client = client
-                    while let key = queue.next() {
+                    while let key = keys[...].dropFirst(taken.add(1) - 1).first {
                         do {
-                            let request = ClusterRequest.put(key.path, form: form(of: key, invocation.console))
+                            let request = ClusterRequest.put(key.path, form: form(of: key, console))
                             _ = try KeyResponse(await client.response(to: request, before: invocation.deadline))
                         } catch {
                             throw CommandError(lines: "failed to copy key \(key.path): \(error)")
@@ -56,6 +48,7 @@ enum ImportCommand {
             }
             try await group.waitForAll()
         }
+        console.line("finished importing \(keys.count) keys")
     }
 
     private static func form(of key: LegacySnapshot.Key, _ console: Console) -> [String: [UInt8]] {
@@ -67,14 +60,5 @@ enum ImportCommand {
             form["ttl"] = Array(String(max(seconds, minTTLSeconds)).utf8)
         }
         return form
-    }
-
-    /// The remaining keys, shared by all clients.
-    private final class KeyQueue: Sendable {
-        private let rest: Mutex<ArraySlice<LegacySnapshot.Key>>
-
-        init(_ keys: [LegacySnapshot.Key]) { rest = Mutex(keys[...]) }
-
-        func next() -> LegacySnapshot.Key? { rest.withLock { $0.popFirst() } }
     }
 }

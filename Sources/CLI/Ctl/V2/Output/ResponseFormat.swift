@@ -5,16 +5,12 @@ enum ResponseFormat {
     /// - Returns: Newline-terminated lines, or nil for an unknown format.
     static func text(of response: KeyResponse, format: String) -> String? {
         switch format {
-        case "simple": simple(response)
+        case "simple" where response.action == "delete": "PrevNode.Value: \(response.previous?.value ?? "")\n"
+        case "simple": response.node.value + "\n"
         case "extended": extended(response)
         case "json": json(response) + "\n"
         default: nil
         }
-    }
-
-    private static func simple(_ response: KeyResponse) -> String {
-        response.action == "delete"
-            ? "PrevNode.Value: \(response.previous?.value ?? "")\n" : response.node.value + "\n"
     }
 
     private static func extended(_ response: KeyResponse) -> String {

@@ -1,9 +1,7 @@
 import EtcdClient
-import EtcdProto
 import GRPCTransport
 import GoCompat
 import HTTPTransport
-import SwiftProtobuf
 
 /// The namespace of the v3 commands.
 package enum V3 {}

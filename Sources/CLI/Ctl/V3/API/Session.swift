@@ -54,10 +54,9 @@ extension V3 {
                 $0.value = Data(value)
                 $0.lease = lease
             }
-            let transaction = Etcdserverpb_TxnRequest.with {
-                $0.compare = [isAbsent]
-                $0.success = [.with { $0.requestPut = put }]
-            }
+            var transaction = Etcdserverpb_TxnRequest()
+            transaction.compare = [isAbsent]
+            transaction.success = [.with { $0.requestPut = put }]
             let response = try await client.call(.transaction, transaction)
             guard response.succeeded else {
                 throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client")

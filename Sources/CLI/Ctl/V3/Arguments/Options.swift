@@ -6,28 +6,20 @@ import TLS
 extension V3 {
     /// The global v3 options, from flags or from their environment variables.
     package struct Options: Sendable {
-        let endpoints: [String]
-        let discoveryDomain: String?
-        let discoveryName: String
-        let isInsecureDiscoveryAllowed: Bool
+        /// The flags, completed from the environment.
+        fileprivate let values: ParsedFlags
         package let format: Printer.Format
-        let isHexadecimal: Bool
-        let dialTimeout: Duration
-        package let commandTimeout: Duration
-        /// True if `commandTimeout` was set explicitly.
-        package let hasCommandTimeout: Bool
-        let isDebug: Bool
         let release: EtcdRelease
-        /// False if `endpoints` is the default.
-        let hasEndpoints: Bool
-        /// A token to use instead of a user and password.
-        let token: String?
-        /// `name[:password]`.
-        let user: String?
-        let password: String?
         let tls: TLSPolicy
         /// The scheme for endpoints that have none.
         let scheme: String
+
+        var isHexadecimal: Bool { values.bool("hex") }
+        package var commandTimeout: Duration { .nanoseconds(values.duration("command-timeout")) }
+        /// True if `commandTimeout` was set explicitly.
+        package var hasCommandTimeout: Bool { values.given.contains("command-timeout") }
+        /// A token to use instead of a user and password.
+        var token: String? { values.optionalString("auth-jwt-token") }
 
         static let flags: [Flag] = [
             Flag("auth-jwt-token", kind: .string(), usage: "authenticate with this token instead of a user and password"),
@@ -70,7 +62,7 @@ extension V3 {
                 usage: "set the output format (fields, json, protobuf, simple, table)"),
         ]
 
-        private static let defaultEndpoint = "127.0.0.1:2379"
+        fileprivate static let defaultEndpoint = "127.0.0.1:2379"
 
         /// - Parameter parsed: The flags, which take precedence over environment variables.
         init(_ parsed: ParsedFlags, environment: [String: String], acceptsYAML: Bool = false) throws(CommandError) {
@@ -84,32 +76,16 @@ extension V3 {
                     throw CommandError(v3: "invalid value \"\(value)\" for \(variable)")
                 }
             }
-            let list = flags.list("endpoints").flatMap { $0.split(separator: ",") }.map {
-                String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
-            }
-            endpoints = list.isEmpty ? [Self.defaultEndpoint] : list
-            hasEndpoints = !list.isEmpty
-            token = flags.optionalString("auth-jwt-token")
+            values = flags
             guard let release = EtcdRelease(version: flags.string("etcd-version")) else {
                 throw CommandError(usage: "--etcd-version must be 3.5, 3.6 or 3.7")
             }
             self.release = release
-            discoveryDomain = flags.optionalString("discovery-srv")
-            discoveryName = flags.string("discovery-srv-name")
-            isInsecureDiscoveryAllowed = flags.bool("insecure-discovery")
             let formatName = flags.string("write-out")
             guard let format = acceptsYAML && formatName == "yaml" ? .simple : Printer.Format(rawValue: formatName) else {
                 throw CommandError(v3: "unsupported output format", status: CommandError.badFeature)
             }
             self.format = format
-            isHexadecimal = flags.bool("hex")
-            commandTimeout = .nanoseconds(flags.duration("command-timeout"))
-            // A dial timeout of 0 means the command timeout.
-            dialTimeout = flags.duration("dial-timeout") > 0 ? .nanoseconds(flags.duration("dial-timeout")) : commandTimeout
-            hasCommandTimeout = flags.given.contains("command-timeout")
-            isDebug = flags.bool("debug")
-            user = flags.optionalString("user")
-            password = flags.optionalString("password")
             for name in ["cert", "key", "cacert"] where flags.given.contains(name) && flags.optionalString(name) == nil {
                 throw CommandError(usage: "empty string is passed to --\(name) option")
             }
@@ -151,7 +127,7 @@ extension V3 {
         var operands: [[UInt8]] { arguments.map { Array($0.utf8) } }
         var printer: Printer { Printer(format: options.format, isHexadecimal: options.isHexadecimal, console: console) }
 
-        func requireArguments(_ count: Int, _ usage: String) throws(CommandError) {
+        package func requireArguments(_ count: Int, _ usage: String) throws(CommandError) {
             guard arguments.count == count else { throw CommandError(usage: usage) }
         }
 
@@ -169,24 +145,26 @@ extension V3 {
         ///
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
         package func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
+            let values = options.values
             var texts = try await context.discoverEndpoints(
-                in: options.discoveryDomain, name: options.discoveryName, allowInsecure: options.isInsecureDiscoveryAllowed,
-                errorPrefix: "Error: ")
-            if texts.isEmpty { texts = options.endpoints + (options.hasEndpoints ? [] : moreDefaults) }
-            var client = client(
-                try texts.map { text throws(CommandError) in try Self.endpoint(text, scheme: options.scheme) }, tls: options.tls)
+                in: values.optionalString("discovery-srv"), name: values.string("discovery-srv-name"),
+                allowInsecure: values.bool("insecure-discovery"), errorPrefix: "Error: ")
+            let listed = values.list("endpoints").flatMap { $0.split(separator: ",") }.map {
+                String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
+            }
+            if texts.isEmpty { texts = listed.isEmpty ? [Options.defaultEndpoint] + moreDefaults : listed }
+            var client = client(try texts.map { try Self.endpoint($0, scheme: options.scheme) }, tls: options.tls)
             client.base.token = options.token
             return client
         }
 
         func client(_ endpoints: [Endpoint], tls: TLSPolicy) -> Client {
-            let console = console
+            // A dial timeout of 0 means the command timeout.
+            let dialTimeout = Duration.nanoseconds(options.values.duration("dial-timeout"))
             let base = V3Client(
-                http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes, dialTimeout: options.dialTimeout,
-                metadata: ["user-agent": "etclitectl"])
-            return Client(
-                endpoints: endpoints, base: base, callTimeout: options.commandTimeout,
-                logFailover: { console.errorLine($0) })
+                http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes,
+                dialTimeout: dialTimeout > .zero ? dialTimeout : options.commandTimeout, metadata: ["user-agent": "etclitectl"])
+            return Client(endpoints: endpoints, base: base, callTimeout: options.commandTimeout, logFailover: console.errorLine)
         }
 
         package static func endpoint(_ text: String, scheme: String) throws(CommandError) -> Endpoint {
@@ -199,7 +177,9 @@ extension V3 {
 
         /// Returns the configured user, if any. Prompts for a password that was not given.
         package func credentials() throws(CommandError) -> Credentials? {
-            try options.token == nil ? credentials(user: options.user, password: options.password) : nil
+            guard options.token == nil else { return nil }
+            return try credentials(
+                user: options.values.optionalString("user"), password: options.values.optionalString("password"))
         }
 
         /// - Parameter user: `name[:password]`.

@@ -80,23 +80,18 @@ extension V3 {
 
         private func printHelp(_ path: [String]) throws {
             guard let first = path.first else { return context.console.out(help.application(commands)) }
-            guard var command = Self.command(first, in: commands) else { throw unknownCommandError(first) }
-            var (names, inherited) = ([command.name], [Flag]())
-            if case .group(let members) = command.action, let second = path.dropFirst().first,
+            guard let command = Self.command(first, in: commands) else { throw unknownCommandError(first) }
+            guard case .group(let members) = command.action, let second = path.dropFirst().first,
                 let member = Self.command(second, in: members)
-            {
-                inherited = command.flags
-                command = member
-                names.append(member.name)
-            }
-            context.console.out(help.command(command, path: names.joined(separator: " "), inherited: inherited))
+            else { return context.console.out(help.command(command, path: command.name)) }
+            context.console.out(help.command(member, path: "\(command.name) \(member.name)", inherited: command.flags))
         }
 
         private func unknownCommandError(_ word: String) -> CommandError {
             // Any two letters are similar to `du`, so the commands that etcdctl lacks must also share the first letter.
             let unrelated = context.extraCommands.map(\.name).filter { $0.first != word.first }
             let similar = commands.filter(\.isSupported).map(\.name).filter {
-                Self.isSimilar(word, $0) && !unrelated.contains($0)
+                ($0.hasPrefix(word.lowercased()) || Spelling.distance(word.lowercased(), $0) <= 2) && !unrelated.contains($0)
             }
             let hint = similar.isEmpty ? "" : "\n\nDid you mean this?\n" + similar.map { "\t\($0)\n" }.joined()
             let text = "Error: unknown command \"\(word)\" for \"\(help.program)\"" + hint
@@ -137,11 +132,6 @@ extension V3 {
                 guard case .group(let members) = command.action else { return command.flags }
                 return command.flags + allFlags(of: members)
             }
-        }
-
-        /// Returns true if `word` is a prefix of `name` or within an edit distance of 2.
-        private static func isSimilar(_ word: String, _ name: String) -> Bool {
-            name.hasPrefix(word.lowercased()) || Spelling.distance(word.lowercased(), name) <= 2
         }
     }
 }

@@ -28,7 +28,7 @@ extension V3 {
                     group.addTask {
                         while true {
                             // Each client claims the next scheduled send time.
-                            let due = start + .seconds(Double(report.next()) / Double(rate))
+                            let due = start + .seconds(Double(report.issued.add(1)) / Double(rate))
                             guard due - start < .seconds(seconds) else { return }
                             try? await Task.sleep(until: due, clock: .continuous)
                             await put(prefix, keyBytes: 256, valueBytes: 1024, client, report)
@@ -87,7 +87,7 @@ extension V3 {
             await withTaskGroup(of: Void.self) { group in
                 for _ in 0..<clients {
                     group.addTask {
-                        while report.next() <= keys { await put(prefix, keyBytes: 512, valueBytes: 512, client, report) }
+                        while report.issued.add(1) <= keys { await put(prefix, keyBytes: 512, valueBytes: 512, client, report) }
                     }
                 }
             }
@@ -185,10 +185,8 @@ extension V3 {
         private final class Report: Sendable {
             private let state = Mutex<(latencies: [Double], errors: [String: Int])>(([], [:]))
 
-            private let issued = Atomic<Int>(0)
-
-            /// Counts a new request and returns the number started so far.
-            func next() -> Int { issued.add(1, ordering: .relaxed).newValue }
+            /// The number of requests started so far.
+            let issued = SharedCounter()
 
             /// The latencies in seconds, and the count of each error.
             var result: (latencies: [Double], errors: [String: Int]) { state.withLock { $0 } }

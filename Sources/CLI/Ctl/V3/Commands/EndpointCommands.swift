@@ -12,6 +12,12 @@ extension V3 {
             let took: String
             /// Nil if the endpoint is healthy.
             let error: String?
+
+            var json: String {
+                let failure = error.map { ",\"error\":\(GoText.json($0))" } ?? ""
+                return
+                    "{\"endpoint\":\(GoText.json(endpoint)),\"health\":\(error == nil),\"took\":\(GoText.json(took))\(failure)}"
+            }
         }
 
         @Sendable static func health(_ invocation: Invocation) async throws {
@@ -71,14 +77,7 @@ extension V3 {
                         lines.add("")
                     }
                 },
-                json: {
-                    "["
-                        + results.map { result in
-                            let error = result.error.map { ",\"error\":\(GoText.json($0))" } ?? ""
-                            return
-                                "{\"endpoint\":\(GoText.json(result.endpoint)),\"health\":\(result.error == nil),\"took\":\(GoText.json(result.took))\(error)}"
-                        }.joined(separator: ",") + "]"
-                },
+                json: { "[" + results.map(\.json).joined(separator: ",") + "]" },
                 table: {
                     FramedTable.text(
                         ["endpoint", "health", "took", "error"],

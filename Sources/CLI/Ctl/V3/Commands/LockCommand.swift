@@ -53,14 +53,11 @@ extension V3 {
             guard arguments.count == 2 || listens else { throw CommandError(usage: "no proposal argument but -l not set") }
             guard arguments.count == 1 || !listens else { throw CommandError(usage: "proposal given but -l is set") }
             let client = try await invocation.connect()
-            guard listens else { return try await campaign(arguments, client, invocation) }
-            try await V3.race(
-                invocation.context.waitForInterrupt,
-                { try await printLeaderChanges(Array("\(arguments[0])/".utf8), client, invocation) })
-        }
-
-        private static func campaign(_ arguments: [String], _ client: Client, _ invocation: Invocation) async throws {
             let context = invocation.context
+            if listens {
+                let prefix = Array("\(arguments[0])/".utf8)
+                return try await V3.race(context.waitForInterrupt, { try await printLeaderChanges(prefix, client, invocation) })
+            }
             let session = try await Session(client, seconds: sessionSeconds)
             do {
                 let (key, _) = try await session.acquire(
@@ -80,7 +77,7 @@ extension V3 {
                 request.sortTarget = .create
                 request.sortOrder = .ascend
                 request.limit = 1
-                let response = try await client.call(.range, request)
+                var response = try await client.call(.range, request)
                 let next = Watch.revision(after: response.header.revision)
                 guard let leader = response.kvs.first else {
                     var arrival = Watch(client: client, range: .prefix(prefix), revision: next)
@@ -89,12 +86,9 @@ extension V3 {
                     }
                     continue
                 }
-                let current = Etcdserverpb_RangeResponse.with {
-                    $0.header = response.header
-                    $0.kvs = [leader]
-                    $0.count = response.count
-                }
-                try invocation.printer.print(range: current)
+                response.kvs = [leader]
+                response.more = false
+                try invocation.printer.print(range: response)
                 var watch = Watch(client: client, range: KeyRange(key: Array(leader.key)), revision: next)
                 try await watch.run { message in
                     for event in message.events {

@@ -1,7 +1,6 @@
 import EtcdProto
 import FoundationEssentials
 import SwiftProtobuf
-import Synchronization
 
 /// The `make-mirror` command: copies keys to another cluster, then replicates every change until an error occurs.
 extension V3 {
@@ -34,26 +33,18 @@ extension V3 {
                 {
                     while true {
                         try await Task.sleep(for: reportInterval)
-                        console.line(String(mirror.count.load(ordering: .relaxed)))
+                        console.line(String(mirror.count.value))
                     }
                 })
         }
 
-        private final class MirrorSync: Sendable {
+        private struct MirrorSync: Sendable {
             let source: Client
             let destination: Client
             let prefix: [UInt8]
             let newPrefix: [UInt8]
             let maxOperations: Int
-            let count = Atomic<Int>(0)
-
-            init(source: Client, destination: Client, prefix: [UInt8], newPrefix: [UInt8], maxOperations: Int) {
-                self.source = source
-                self.destination = destination
-                self.prefix = prefix
-                self.newPrefix = newPrefix
-                self.maxOperations = maxOperations
-            }
+            let count = SharedCounter()
 
             /// - Parameter start: The first revision to replicate; up to 1 copies the current keys instead.
             func run(from start: Int64) async throws {
@@ -77,7 +68,7 @@ extension V3 {
                     let page = try await source.call(.range, request)
                     for pair in page.kvs {
                         _ = try await destination.call(.put, putRequest(pair))
-                        count.add(1, ordering: .relaxed)
+                        count.add(1)
                     }
                     guard page.more, let last = page.kvs.last else { return revision }
                     range.key = Array(last.key) + [0]
@@ -91,7 +82,7 @@ extension V3 {
                     let batch = rest.prefix { $0.kv.modRevision == revision }.prefix(maxOperations)
                     rest = rest[batch.endIndex...]
                     _ = try await destination.call(.transaction, .with { $0.success = batch.map(operation) })
-                    count.add(batch.count, ordering: .relaxed)
+                    count.add(batch.count)
                 }
             }
 

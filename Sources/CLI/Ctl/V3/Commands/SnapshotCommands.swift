@@ -1,6 +1,5 @@
 import Discovery
 import EtcdFormats
-import EtcdProto
 import Glibc
 import GoCompat
 import Recovery
@@ -16,10 +15,8 @@ extension V3 {
             let path = try invocation.singleArgument("snapshot save expects one argument")
             let client = try await invocation.connect()
             guard client.endpoints.count == 1 else {
-                throw CommandError(
-                    v3:
-                        "snapshot must be requested to one selected node, not multiple [\(client.endpoints.map(\.text).joined(separator: " "))]",
-                    status: CommandError.interrupted)
+                let list = client.endpoints.map(\.text).joined(separator: " ")
+                throw saveError("snapshot must be requested to one selected node, not multiple [\(list)]")
             }
             let options = invocation.options
             do {
@@ -35,15 +32,19 @@ extension V3 {
                     progress.report("bytes received", received, received &+ chunk.remainingBytes)
                     return true
                 }
-                guard remainingBytes == 0 else { throw CommandError(v3: "unexpected EOF", status: CommandError.interrupted) }
+                guard remainingBytes == 0 else { throw saveError("unexpected EOF") }
                 progress.report("verifying the snapshot", 0, nil)
                 try target.finish()
             } catch let failure as CallError {
-                throw CommandError(v3: failure.description, status: CommandError.interrupted)
+                throw saveError(failure.description)
             } catch let error as StorageError {
-                throw CommandError(v3: error.description, status: CommandError.interrupted)
+                throw saveError(error.description)
             }
             invocation.console.line("Snapshot saved at \(path)")
+        }
+
+        private static func saveError(code: Int32? = nil, _ text: String) -> CommandError {
+            CommandError(v3: code.map { "\(text) (\(FileOperations.errorText($0)))" } ?? text, status: CommandError.interrupted)
         }
 
         private static let sqliteMagic = Array("SQLite format 3\0".utf8)
@@ -82,7 +83,7 @@ extension V3 {
                     // A file left by an earlier attempt may have wider permissions.
                     unlink(path + ".part")
                     let descriptor = open(path + ".part", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-                    guard descriptor >= 0 else { throw systemError(errno, "could not open \(path).part") }
+                    guard descriptor >= 0 else { throw saveError(code: errno, "could not open \(path).part") }
                     file = descriptor
                 }
             }
@@ -91,11 +92,7 @@ extension V3 {
                 if let backup { return try backup.append(bytes) }
                 guard let file else { return }
                 let code = Descriptor.write(bytes, to: file)
-                guard code == 0 else { throw systemError(code, "could not write \(path).part") }
-            }
-
-            private func systemError(_ code: Int32, _ text: String) -> CommandError {
-                CommandError(v3: "\(text) (\(String(cString: strerror(code)).lowercased()))", status: CommandError.interrupted)
+                guard code == 0 else { throw saveError(code: code, "could not write \(path).part") }
             }
 
             /// The download is about to replace what may be the last good snapshot.
@@ -103,7 +100,7 @@ extension V3 {
                 var problem: String? = lseek(file, 0, SEEK_END) % 512 == 0 ? "sha256 checksum not found" : nil
                 do { try SnapshotDigest.verify(path + ".part") } catch { problem = "\(error)" }
                 guard let problem else { return }
-                throw CommandError(v3: "\(problem); \(path) is unchanged, so try again", status: CommandError.interrupted)
+                throw saveError("\(problem); \(path) is unchanged, so try again")
             }
 
             func finish() throws {
@@ -112,15 +109,13 @@ extension V3 {
                     _ = try backup.finish()
                 } else if let file {
                     try store(buffered)
-                    guard fsync(file) == 0 else { throw systemError(errno, "could not sync \(path).part") }
+                    guard fsync(file) == 0 else { throw saveError(code: errno, "could not sync \(path).part") }
                     try verifyDigest(of: file)
                     try FileOperations.rename(path + ".part", to: path)
                     close(file)
                     self.file = nil
                 } else {
-                    throw CommandError(
-                        v3: "the server sent only \(buffered.count) bytes, which is too short for a snapshot",
-                        status: CommandError.interrupted)
+                    throw saveError("the server sent only \(buffered.count) bytes, which is too short for a snapshot")
                 }
             }
         }

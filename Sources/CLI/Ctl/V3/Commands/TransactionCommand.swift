@@ -32,13 +32,10 @@ extension V3 {
             let text = String(decoding: line, as: UTF8.self)
             let words = try InputLine.words(of: line)
             guard let name = words.first, words.count > 1 else { throw inputError("invalid txn compare request: \(text)") }
-            guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }) else {
-                throw inputError("invalid txn request: \(text)")
-            }
             let texts = words.dropFirst().map { String(decoding: $0, as: UTF8.self) }
-            guard let parsed = try? LongFlagParser(flags: command.flags).parse(texts) else {
-                throw inputError("invalid txn request: \(text)")
-            }
+            guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }),
+                let parsed = try? LongFlagParser(flags: command.flags).parse(texts)
+            else { throw inputError("invalid txn request: \(text)") }
             // Use the original bytes, because a key need not be valid UTF-8.
             let operands = parsed.operandPositions.map { words[$0 + 1] }
             var operation = Etcdserverpb_RequestOp()

@@ -122,7 +122,15 @@ extension V3 {
                         console.errorLine("Invalid command \(line) (command type or key is not provided)")
                         continue
                     }
-                    running.append(try makeJob(words, invocation, client).runInBackground(invocation))
+                    let texts = words.dropFirst().map { String(decoding: $0, as: UTF8.self) }
+                    do {
+                        let parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(texts)
+                        let operands = parsed.operandPositions.map { words[$0 + 1] }
+                        let job = try makeJob(parsed, operands, invocation.context.environment, client: client)
+                        running.append(job.runInBackground(invocation))
+                    } catch let error as FlagError {
+                        throw CommandError(usage: error.text)
+                    }
                 case "progress":
                     // Each watch restarts with the request on the same stream, so that the notification follows all earlier events.
                     for (index, task) in running.enumerated() {
@@ -132,20 +140,6 @@ extension V3 {
                 default: console.errorLine("Invalid command \(line) (only support watch)")
                 }
             }
-        }
-
-        private static func makeJob(_ words: [[UInt8]], _ invocation: Invocation, _ client: Client) throws(CommandError)
-            -> WatchJob
-        {
-            let parsed: ParsedWords
-            do throws(FlagError) {
-                parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(
-                    words.dropFirst().map { String(decoding: $0, as: UTF8.self) })
-            } catch {
-                throw CommandError(usage: error.text)
-            }
-            return try makeJob(
-                parsed, parsed.operandPositions.map { words[$0 + 1] }, invocation.context.environment, client: client)
         }
     }
 }

@@ -6,20 +6,15 @@ extension SwiftProtobuf.Message {
     /// The `-w protobuf` output. Encoding fails only above 2 GiB, which is more than `Client` accepts in a response.
     var protobuf: [UInt8] { (try? serializedBytes()) ?? [] }
 
-    /// The message as JSON with the original field names, and with integers and enums as unquoted numbers. Encoding fails only
-    /// for well-known types, which etcd's messages do not use.
-    private var numericJSON: [UInt8] {
+    /// The `-w json` output. As in etcdctl, this is Go's encoding of the generated structs. It differs from protobuf's JSON with
+    /// these options only in the escapes within strings, and in oneofs, which only a transaction's response has.
+    var goJSON: String {
         var options = JSONEncodingOptions()
         options.preserveProtoFieldNames = true
         options.alwaysPrintInt64sAsNumbers = true
         options.alwaysPrintEnumsAsInts = true
-        return (try? jsonUTF8Bytes(options: options)) ?? []
-    }
-
-    /// The `-w json` output. As in etcdctl, this is Go's encoding of the generated structs. It differs from `numericJSON` only in
-    /// the escapes within strings, and in oneofs, which only a transaction's response has.
-    var goJSON: String {
-        let json = numericJSON
+        // Encoding fails only for well-known types, which etcd's messages do not use.
+        let json: [UInt8] = (try? jsonUTF8Bytes(options: options)) ?? []
         var result: [UInt8] = []
         var literalStart: Int?
         var isEscaped = false
