@@ -49,7 +49,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     private func copy(to file: String) async throws -> (CopyManifest, UncommittedTail?) {
         if paths.count == 1 {
-            return (try await BackupDownload(connection).run(to: file, progress: common.progressReporter()), nil)
+            return (try await connection.downloadBackup(to: file, progress: common.progressReporter()), nil)
         }
         if treeOnly {
             let manifest = try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter())

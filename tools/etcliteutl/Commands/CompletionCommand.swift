@@ -10,13 +10,8 @@ struct CompletionCommand: ParsableCommand {
 
     func run() throws {
         if let known = CompletionShell(rawValue: shell) { return Output.print(Etcliteutl.completionScript(for: known)) }
-        guard let text = Self.manual.text(for: shell) else { throw ValidationError("expected bash, zsh, fish or man") }
-        Output.print(text)
-    }
-
-    /// The manual page, which consists of the unmodified help texts.
-    private static var manual: ProgramManual {
-        ProgramManual(
+        // The manual page consists of the unmodified help texts.
+        let manual = ProgramManual(
             name: "etcliteutl", summary: "inspect, back up, restore and rebuild etclite data directories",
             version: BuildVersion.etclite,
             chapter: 1,
@@ -27,5 +22,7 @@ struct CompletionCommand: ParsableCommand {
                         command.configuration.commandName ?? "", [Etcliteutl.helpMessage(for: command, columns: 78)],
                         isPreformatted: true)
                 }, seeAlso: ["etclite (8)", "etclitectl (1)"])
+        guard let text = manual.text(for: shell) else { throw ValidationError("expected bash, zsh, fish or man") }
+        Output.print(text)
     }
 }

@@ -2,8 +2,6 @@ import ArgumentParser
 import Presentation
 import Recovery
 
-import enum GoCompat.JSONValue
-
 struct ExportCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "export", abstract: "Export the v3 keys as an etcd snapshot that etcd's tools can read and restore.",

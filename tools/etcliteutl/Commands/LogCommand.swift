@@ -4,7 +4,6 @@ import History
 import OperatorText
 import Presentation
 import Recovery
-import V2Store
 
 struct LogCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,4 @@
 import ArgumentParser
-import History
 import OperatorText
 import Presentation
 import Recovery

@@ -1,6 +1,10 @@
 import ArgumentParser
 import FoundationEssentials
 import HTTPTransport
+import NIOPosix
+import Recovery
+import StateTransfer
+import StorageFiles
 import TLS
 
 /// The options that reach a server, with etcdctl's names and environment variables.
@@ -59,5 +63,55 @@ struct ConnectionOptions: ParsableArguments {
         if let password = password ?? variable("PASSWORD") { return (user, password) }
         guard let colon = user.firstIndex(of: ":") else { throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD") }
         return (String(user[..<colon]), String(user[colon...].dropFirst()))
+    }
+
+    /// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.
+    func downloadBackup(to path: String, progress: @escaping ProgressReport) async throws -> CopyManifest {
+        let urls = try urls()
+        guard urls.count == 1 else { throw ValidationError("a backup comes from one member; name only one in --endpoints") }
+        let url = urls[0].with(target: "/etclite/backup")
+        var headers = HTTPClientHeaders()
+        if let (name, password) = try credentials() {
+            headers.append("Authorization", "Basic " + Data("\(name):\(password)".utf8).base64EncodedString())
+        }
+        let incoming = try IncomingBackup(to: path)
+        do {
+            let stateHash = try await receive(url, headers, into: incoming, progress)
+            progress("verifying the backup", 0, nil)
+            return try incoming.finish(stateHash: stateHash)
+        } catch {
+            incoming.abandon()
+            if let error = error as? StorageError { throw error }
+            throw StorageError.failed("\(url.hostHeader): \(error)")
+        }
+    }
+
+    private func receive(_ url: HTTPURL, _ headers: HTTPClientHeaders, into incoming: IncomingBackup, _ progress: ProgressReport)
+        async throws -> String?
+    {
+        let client = HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: try .forClient(tls()))
+        return try await client.withResponse(to: HTTPClientRequest(method: "GET", url: url, headers: headers)) { head, body in
+            guard head.status == 200 else {
+                var reason: [UInt8] = []
+                for try await chunk in body where reason.count < 4096 { reason += chunk }
+                let advice =
+                    switch head.status {
+                    case 401: "; give a root's name and password with --user or ETCDCTL_USER"
+                    case 404: "; if this server is etcd, use etclitectl snapshot save"
+                    default: ""
+                    }
+                throw StorageError.failed(
+                    "\(url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
+                )
+            }
+            let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
+            var received: UInt64 = 0
+            for try await chunk in body {
+                try incoming.append(chunk)
+                received += UInt64(chunk.count)
+                progress("bytes received", received, expected)
+            }
+            return head.headers["X-Etclite-State-Hash"]
+        }
     }
 }

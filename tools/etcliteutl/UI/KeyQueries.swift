@@ -23,18 +23,31 @@ struct KeyQueries {
     /// One level of the tree. The keys below a child are skipped, not read.
     func children(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
         if let layout = scope.layout { return try TreeListing.objects(in: scope, layout, from: start) }
-        var page = Page()
+        var items: [JSONValue] = []
+        var bytes = 0
+        var next: [UInt8]?
+        /// Returns false if the page is full, so that `name` starts the next one. `state` is nil for a prefix.
+        func add(_ name: [UInt8], _ state: KeyState?) -> Bool {
+            guard items.count < Self.limit.items, bytes < Self.limit.bytes else {
+                next = name
+                return false
+            }
+            let shown = state?.isDirectory == true ? name + [UIScope.slash] : name
+            items.append(UIScope.item(shown, isPrefix: state?.isDirectory ?? true, labelledFrom: scope.name.count))
+            bytes += name.count
+            return true
+        }
         let keys = KeySelection(scope.space, prefix: scope.name).resuming(at: start ?? [])
         try scope.view.scan(keys, at: scope.index, withValues: false) { key, state in
             // As in `du`, a slash directly after the prefix ends no component.
             guard let slash = key.dropFirst(scope.name.count + 1).firstIndex(of: UIScope.slash) else {
-                return page.add(key, state, labelledFrom: scope.name.count) ? .next : .stop
+                return add(key, state) ? .next : .stop
             }
             // A v2 directory has been listed under its own key.
-            if scope.space == .v3, !page.add(Array(key[...slash]), nil, labelledFrom: scope.name.count) { return .stop }
+            if scope.space == .v3, !add(Array(key[...slash]), nil) { return .stop }
             return .skip(to: key[..<slash] + [UIScope.slash + 1])
         }
-        return page.json
+        return UIScope.page(items, next: next.map(UIQuery.encode))
     }
 
     /// The value at the moment, or the last one of a key that was deleted before.
@@ -68,28 +81,5 @@ struct KeyQueries {
         if report.other.keys > 0 { groups.append(row(["label": "(other)"], report.other)) }
         let total = "Keys at this moment: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
         return ["groups": groups, "total": total]
-    }
-
-    /// Rows of the tree.
-    private struct Page {
-        var next: [UInt8]?
-        private var items: [JSONValue] = []
-        private var bytes = 0
-
-        var json: JSONValue { UIScope.page(items, next: next.map(UIQuery.encode)) }
-
-        /// Returns false if the page is full, so that `name` starts the next one.
-        ///
-        /// - Parameter state: Nil for a prefix.
-        mutating func add(_ name: [UInt8], _ state: KeyState?, labelledFrom start: Int) -> Bool {
-            guard items.count < limit.items, bytes < limit.bytes else {
-                next = name
-                return false
-            }
-            let shown = state?.isDirectory == true ? name + [UIScope.slash] : name
-            items.append(UIScope.item(shown, isPrefix: state?.isDirectory ?? true, labelledFrom: start))
-            bytes += name.count
-            return true
-        }
     }
 }

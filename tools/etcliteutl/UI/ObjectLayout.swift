@@ -1,6 +1,5 @@
 import History
 import Kubernetes
-import MVCC
 
 /// The keys of a Kubernetes cluster, as the page groups them.
 ///

@@ -1,9 +1,11 @@
 import GoCompat
 import History
+import HistoryStore
 import Kubernetes
 import OperatorText
 import Presentation
 import Recovery
+import StorageFiles
 
 /// The page's queries about time.
 struct TimelineQueries {
@@ -56,5 +58,67 @@ struct TimelineQueries {
             }
         }
         return ["index": found]
+    }
+}
+
+/// Divides a retained window into intervals of equal duration, without reading every entry.
+///
+/// The entries stay in the order of the log. The duration is summed between samples, so a clock that was set back takes the width
+/// from only one stretch between two samples. Entries without a time have no width either.
+struct TimeAxis {
+    /// A time, which is 0 if unknown, and the last entry up to it.
+    typealias Point = (index: UInt64, time: Int64)
+
+    private static let samples: UInt128 = 500
+
+    private let history: RecordedHistory
+    /// The segment that was read last. Opening one costs more than reading a time.
+    private var segment: Segment?
+
+    init(_ history: RecordedHistory) { self.history = history }
+
+    /// The `count` + 1 bounds of the intervals, from the window's first index to its last. None if the window has no entries.
+    mutating func divide(_ window: ClosedRange<UInt64>, into count: Int) throws(HistoryError) -> [Point] {
+        let (start, end) = (window.lowerBound, window.upperBound)
+        guard start < end else { return [] }
+        let firstTimed = try lastIndex(from: start, before: end) { $0 == 0 } + 1
+        var samples: [Point] = []
+        for number in 0...Self.samples {
+            let index = firstTimed + UInt64(UInt128(end - firstTimed) * number / Self.samples)
+            if index != samples.last?.index { samples.append((index, try time(at: index))) }
+        }
+        let stretches = zip(samples, samples.dropFirst()).filter { 0 < $0.time && $0.time < $1.time }
+        let total = stretches.reduce(Int128(0)) { $0 + Int128($1.1.time - $1.0.time) }
+        var (bounds, elapsed): ([Point], Int128) = ([(start, samples[0].time)], 0)
+        for (first, last) in stretches {
+            elapsed += Int128(last.time - first.time)
+            while case let excess = elapsed - total * Int128(bounds.count) / Int128(count), excess > 0 {
+                let time = last.time - Int64(excess)
+                bounds.append((try lastIndex(from: first.index, before: last.index) { $0 <= time }, time))
+            }
+        }
+        // If no time has passed, all entries are in the last interval.
+        return repeatElement(bounds[0], count: count - bounds.count) + bounds + samples.suffix(1)
+    }
+
+    /// Bisects for the last entry whose time `isEarly`; `start` if there is none.
+    private mutating func lastIndex(from start: UInt64, before end: UInt64, isEarly: (Int64) -> Bool) throws(HistoryError)
+        -> UInt64
+    {
+        var (low, high) = (start, end)
+        while high - low > 1 {
+            let middle = low + (high - low) / 2
+            if isEarly(try time(at: middle)) { low = middle } else { high = middle }
+        }
+        return low
+    }
+
+    private mutating func time(at index: UInt64) throws(HistoryError) -> Int64 {
+        do throws(StorageError) {
+            if segment.map({ $0.header.start.index < index && index <= $0.header.end.index }) != true {
+                segment = try history.parts.first { $0.end >= index }?.segment.open()
+            }
+            return try segment?.position(at: index).position.time ?? 0
+        } catch { throw .unreadable(error.description) }
     }
 }

@@ -4,7 +4,6 @@ import History
 import Kubernetes
 import OperatorText
 import Presentation
-import Recovery
 import StorageFiles
 
 /// The `etclitectl` command that the page offers for its selection and moment.
