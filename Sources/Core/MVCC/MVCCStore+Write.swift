@@ -64,8 +64,10 @@ extension MVCCStore {
                 guard let old = try table.state(of: request.key, at: nil, withValue: request.keepsValue) else {
                     return .keyNotFound
                 }
-                if request.keepsValue, keptBytes > maxKeptBytes { return .tooLarge }
-                keptBytes += old.value.count
+                if request.keepsValue {
+                    guard keptBytes <= maxKeptBytes else { return .tooLarge }
+                    keptBytes += old.value.count
+                }
             }
             return request.lease != 0 && table.grantedTTL(ofLease: request.lease) == nil ? .leaseNotFound : nil
         case .txn(let txn):

@@ -89,7 +89,7 @@ struct StatusCommand: ParsableCommand {
         switch holder {
         case .unlocked: "not running"
         case .process(let pid): "running, pid \(pid.map(String.init) ?? "unknown")"
-        case .unknown: "unknown: its lock file cannot be opened or locked"
+        case .unknown: "unknown: its lock file cannot be opened"
         }
     }
 }

@@ -19,7 +19,8 @@ package enum CheckedJSON {
 
     /// Leaves the order of the tokens, their nesting and the spelling of literals to the decoder.
     private static func checkTokens(_ text: [UInt8]) throws(JSONValue.Malformed) {
-        var (index, lastStringBytes) = (0, 0)
+        var index = 0
+        var lastStringBytes = 0
         while index < text.count {
             let end: Int? =
                 switch Unicode.Scalar(text[index]) {

@@ -412,7 +412,8 @@ final class ApplyWorker: @unchecked Sendable {
         try reader.beginRead()
         if !flushPolicy.blocksApply { stateMachine.beginBatch() }
         var batch = AppliedBatchBuilder(capacity: min(entries.count, ApplyWorker.maxBatchResults))
-        var (start, bufferedAtStart) = (WallClock.monotonic, stateMachine.bufferedBytes)
+        var start = WallClock.monotonic
+        var bufferedAtStart = stateMachine.bufferedBytes
         func emitBatch() {
             let now = WallClock.monotonic
             let nanoseconds = UInt64(max(0, now - start))
@@ -433,7 +434,8 @@ final class ApplyWorker: @unchecked Sendable {
                 postWithBackpressure(&messages, bytes: exchange(&loadedBytes, with: 0))
                 try flushIfFull(&messages)
                 try reader.beginRead()
-                (start, bufferedAtStart) = (WallClock.monotonic, stateMachine.bufferedBytes)
+                start = WallClock.monotonic
+                bufferedAtStart = stateMachine.bufferedBytes
             }
         }
         lastAppliedAt = WallClock.monotonic

@@ -237,21 +237,25 @@ package final class DataDirectory {
         case unlocked
         /// A running server; the pid is nil if it cannot be read.
         case process(Int?)
-        /// The lock cannot be tried.
+        /// The lock file cannot be opened.
         case unknown
     }
 
     /// Takes a shared lock for a moment, because `/proc/locks` omits the locks of other containers and hosts.
     package var lockHolder: LockHolder {
         let descriptor = open(lockFile, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-        guard descriptor >= 0 else { return FileOperations.isAbsent(lockFile) ? .unlocked : .unknown }
+        // A server keeps its PID in the file.
+        guard descriptor >= 0 else {
+            return FileOperations.isAbsent(lockFile) || FileOperations.size(lockFile) == 0 ? .unlocked : .unknown
+        }
         defer { close(descriptor) }
         guard flock(descriptor, LOCK_SH | LOCK_NB) != 0 else {
             // Closing would not release it while a child process that is just starting has a copy of the descriptor.
             flock(descriptor, LOCK_UN)
             return .unlocked
         }
-        guard errno == EWOULDBLOCK else { return .unknown }
+        // No server starts on a file system without locks.
+        guard errno == EWOULDBLOCK else { return .unlocked }
         return .process(FileOperations.readSystemFile(lockFile).flatMap { Int($0.prefix { $0.isNumber }) })
     }
 

@@ -99,8 +99,12 @@ package struct Console: Sendable {
             if count == 1 {
                 line.append(byte)
                 if byte == UInt8(ascii: "\n") { return line }
-            } else if count == 0 || errno != EINTR {
+            } else if count == 0 {
                 return line
+            } else if errno != EINTR {
+                // A part of a password or a transaction must not pass for the whole.
+                write("Error: cannot read standard input: \(String(cString: strerror(errno)).lowercased())\n", to: STDERR_FILENO)
+                _exit(1)
             }
         }
     }
