@@ -3,7 +3,7 @@
 name: etclite
 
 x-member: &member
-  image: localhost/etclite:1.0.0-rc.2
+  image: localhost/etclite:1.0.0
   user: "10001:10001"
   read_only: true
   tmpfs: [/tmp]

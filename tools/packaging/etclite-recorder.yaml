@@ -13,7 +13,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: recorder
-      image: localhost/etclite:1.0.0-rc.2
+      image: localhost/etclite:1.0.0
       command:
         - etcliteutl
         - record

@@ -64,7 +64,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: etclite
-          image: localhost/etclite:1.0.0-rc.2
+          image: localhost/etclite:1.0.0
           command:
             - etclite
             - --name=$(POD)
