@@ -77,6 +77,23 @@ final class ReadPoolTests {
     /// One at a time, so that no thread is left starting, which would take a later job by chance.
     private func runFastJobs() async throws { for _ in 0..<20 { try await submitAndAwaitStart(jobs(1)) } }
 
+    @Test func largeLeasesAreListedOneAtATime() async throws {
+        let path = DataDirectory(path: directory.file("data")).stateDatabase
+        let machine = try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 10)
+        let environment = ReadPool.Environment(path: path, pins: RevisionPins(), mailbox: mailbox) { fatalError("\($0)") }
+        let pools = ReadPools(environment) {}
+        let reads = CatchUpReads(pools) { [started] in started.change { $0 += 1 } }
+        for lease: Int64 in 1...2 { _ = try reads.handle(.leaseKeys(LeaseKeyQuery(lease: lease, .all), below: .none), machine) }
+        for count in 1...2 {
+            try reads.startScans(machine)
+            reads.submitJobs()
+            try #require(pools.scans.count == 1)
+            try pools.scans.resume(buffers)
+            try await eventually(seconds: 60) { [started] in started.value == count }
+            pools.scans.suspend()
+        }
+    }
+
     @Test func firstReadsWaitForTheDiskTogether() async throws { try await submitAndAwaitStart(blockedJobs(4)) }
 
     @Test func readsBehindASlowOneWaitForTheDiskTogether() async throws {

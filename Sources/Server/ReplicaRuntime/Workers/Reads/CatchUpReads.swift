@@ -25,6 +25,9 @@ final class CatchUpReads: @unchecked Sendable {
     /// The scans that are detached and have not ended.
     private let runningScans = Atomic<Int>(0)
     private var waitingScans = Deque<Request>()
+    /// Leases are listed one at a time, because the keys of each may take a quarter of the memory budget.
+    private var waitingLeases = Deque<Request>()
+    private let isListingLease = Atomic<Bool>(false)
     /// The jobs for `submitJobs`.
     private var newScans: [ReadPool.Job] = []
 
@@ -48,13 +51,18 @@ final class CatchUpReads: @unchecked Sendable {
                 return try readRevisions(query, machine)
             }
             if query.wantsPrevious { machine.wantsPrevious = true }
+            waitingScans.append(request)
+        } else {
+            waitingLeases.append(request)
         }
-        waitingScans.append(request)
         return nil
     }
 
     /// Detaches the scans for which there is room now.
     func startScans(_ machine: StateMachine) throws(StorageError) {
+        if !waitingLeases.isEmpty, !isListingLease.exchange(true, ordering: .sequentiallyConsistent) {
+            waitingScans.append(waitingLeases.removeFirst())
+        }
         while runningScans.load(ordering: .sequentiallyConsistent) < Self.maxRunningScans, !waitingScans.isEmpty {
             try start(waitingScans.removeFirst(), machine)
         }
@@ -83,7 +91,13 @@ final class CatchUpReads: @unchecked Sendable {
                 return .changes(query, found.events, next: found.next, rest: found.rest)
             }
         case .leaseKeys(let query, let limit):
-            startScan { (file) throws(StorageError) in
+            startScan { [self] (file) throws(StorageError) in
+                defer {
+                    isListingLease.store(false, ordering: .sequentiallyConsistent)
+                    wakeApplyThread()
+                }
+                try file.endRead()
+                pools.mailbox.waitForRoom()
                 var remaining = limit
                 let keys = try file.flushedKeys(ofLease: query.lease, remaining: &remaining)
                 return remaining.isExhausted ? .tooManyLeaseKeys(query) : .leaseKeys(query, keys)

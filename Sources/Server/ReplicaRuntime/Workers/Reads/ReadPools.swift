@@ -11,6 +11,7 @@ final class ReadPools: Sendable {
     let points: ReadPool
     let scans: ReadPool
     let pins: RevisionPins
+    let mailbox: LoopMailbox
     private let counts = NIOLockedValueBox(BucketCounts())
     private let wakeApplyThread: @Sendable () -> Void
 
@@ -20,6 +21,7 @@ final class ReadPools: Sendable {
         // Lists can keep every core busy, and writes must not wait for them.
         scans = ReadPool(name: "range", maxThreads: 4, hasLowPriority: true, environment)
         pins = environment.pins
+        mailbox = environment.mailbox
         self.wakeApplyThread = wakeApplyThread
     }
 
