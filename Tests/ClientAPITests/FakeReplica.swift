@@ -247,7 +247,11 @@ final class FakeReplica: ReplicaBackend {
     private(set) var startingMembers = 0
 
     /// Validates member changes, but applies them only to learners.
+    /// Unless nil, changes are collected here and not applied.
+    var heldMemberChanges: [(MemberChangeResult) -> Void]?
+
     func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
+        if heldMemberChanges != nil { return heldMemberChanges?.append(completion) ?? () }
         if case .add(_, true) = change { startingMembers += 1 }
         switch change {
         case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }): completion(.urlExists)

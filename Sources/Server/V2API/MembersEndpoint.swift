@@ -9,6 +9,8 @@ import ReplicaRuntime
 package final class MembersEndpoint {
     private let replica: any ReplicaBackend
     private let clusterID: ClusterIDField
+    private var pendingChanges = 0
+    private static let maxPendingChanges = 64
 
     package init(replica: any ReplicaBackend, clusterID: ClusterIDField) {
         self.replica = replica
@@ -51,7 +53,7 @@ package final class MembersEndpoint {
             let body = try Self.body(of: request)
             let urls = try Self.peerURLs(in: body)
             // `starting` is an etclite extension, set by a member that adds itself when it joins with `-peers`.
-            replica.change(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) {
+            submit(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) {
                 Self.sendResponse(with: $0, clusterLine, on: exchange)
             }
         } catch {
@@ -68,11 +70,21 @@ package final class MembersEndpoint {
             let urls = isUpdate ? try Self.peerURLs(in: Self.body(of: request)) : []
             // 0 is never a member ID.
             guard id != 0 else { throw .noSuchMember(name) }
-            replica.change(isUpdate ? .update(id, peerURLs: urls) : .remove(id)) {
+            submit(isUpdate ? .update(id, peerURLs: urls) : .remove(id)) {
                 Self.sendResponse(with: $0, for: name, isUpdate: isUpdate, clusterLine, on: exchange)
             }
         } catch {
             HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterLine)
+        }
+    }
+
+    /// A change cannot be withdrawn, and the memory budget stops counting it when its client leaves.
+    private func submit(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
+        guard pendingChanges < Self.maxPendingChanges else { return completion(.unavailable(.overloaded)) }
+        pendingChanges += 1
+        replica.change(change) { [self] result in
+            pendingChanges -= 1
+            completion(result)
         }
     }
 

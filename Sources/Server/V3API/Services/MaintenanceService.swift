@@ -34,8 +34,8 @@ final class MaintenanceService {
 
     func alarm(_ request: Etcdserverpb_AlarmRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         // The method's rule covers the list of alarms. A change needs root.
-        MethodGuard(context: context, rule: request.action == .get ? .anyone : .root(.linearizable)).admit(caller) {
-            [context] error in
+        let method = MethodGuard(context: context, rule: request.action == .get ? .anyone : .root(.linearizable))
+        method.admit(caller) { [context] error in
             if let error { return completion(.failure(error)) }
             let kind: MemberAlarm.Kind? =
                 switch request.alarm {
@@ -55,8 +55,10 @@ final class MaintenanceService {
                 return completion(.failure(.memberNotFound))
             }
             guard isRaised != context.cluster.alarms.contains(alarm) else { return respond(isRaised ? [alarm] : []) }
-            context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
-                completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
+            method.enterAdminWindow(caller, completion) { completion in
+                context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
+                    completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
+                }
             }
         }
     }
