@@ -12,10 +12,12 @@ import json
 import os
 import resource
 import socket
+import sqlite3
 import struct
 import subprocess
 import sys
 import time
+import urllib.error
 import urllib.request
 
 PROGRAM, DIRECTORY, PORT, PEER_PORT, SCENARIO = sys.argv[1:6]
@@ -371,6 +373,33 @@ async def old_values():
     assert all(call.size for call in calls) and await until(lambda: watch.size > 1_400_000)
 
 
+async def stalled_flush():
+    """While another program locks the state database, clients delete and list more than fits into the member's memory."""
+    def v2(verb, path, body=None):
+        try:
+            return http(verb, "/v2/keys/u/" + path, body, basic("role"), "application/x-www-form-urlencoded")
+        except urllib.error.HTTPError as error:
+            return error.read()
+
+    def stored():
+        return state.execute("SELECT count(*) FROM v2_keys WHERE key LIKE '/u/old/%'").fetchall()[0][0]
+
+    for number in range(250):
+        v2("PUT", f"old/{number}", b"value=" + b"v" * 1_400_000)
+    state = sqlite3.connect(DIRECTORY + "/data/member/tree.db", timeout=PATIENCE, isolation_level=None)
+    assert await until(lambda: stored() == 250)
+    state.execute("BEGIN IMMEDIATE")
+    _, channel = await connect(Channel(reads=True))
+    for number in range(250):
+        channel.start("DELETE", f"/v2/keys/u/old/{number}", basic("role"), b" ")
+    assert await until(lambda: all(call.end for call in channel.calls.values()))
+    assert b"too many keys to list" in v2("GET", "old")
+    assert len(v2("GET", "large")) > 1_000_000
+    assert metric("etcd_server_proposals_applied_total") < metric("etcd_server_proposals_committed_total")
+    state.execute("ROLLBACK")
+    assert await until(lambda: b'"set"' in v2("PUT", "x")), "the waiting entries were not applied"
+
+
 async def kept_values():
     calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Put", framed({"1": "/u/large/a", "5": 1}))] * 200)
     applied = sum(bool(call.size) for call in calls)
@@ -393,7 +422,7 @@ async def guessed_password():
 
 SCENARIOS = {scenario.__name__: scenario for scenario in [
     every_route, unread_responses, long_keys, long_tokens, pipelined_requests, cancelled_watches, guessed_password,
-    old_values, kept_values,
+    old_values, stalled_flush, kept_values,
 ]}
 
 

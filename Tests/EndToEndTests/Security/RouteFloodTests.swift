@@ -32,6 +32,8 @@ struct RouteFloodTests {
 
     @Test func smallWritesOverLargeValuesTakeBoundedMemory() throws { try run(["old_values"]) }
 
+    @Test func stalledFlushLeavesMemoryBoundedAndReadsServed() throws { try run(["stalled_flush"]) }
+
     @Test func putsThatKeepTheirValueStopAtTheQuota() throws { try run(["kept_values"]) }
 
     @Test func rightPasswordWaitsBehindTheGuessesOfItsHost() throws { try run(["guessed_password"]) }

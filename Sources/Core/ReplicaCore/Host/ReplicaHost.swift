@@ -86,14 +86,14 @@ package protocol LogQueue: AnyObject {
     /// Reads the payloads of an append for a peer. Result: `fetched`.
     func fetch(_ message: Message)
     /// Replaces the log, and then the state, with a snapshot from `ReplicaFiles.verifySnapshot`. Result: `installed`, after the
-    /// results of all entries that were dispatched before.
+    /// results of all entries that were dispatched before, except those that a stalled flush holds back.
     func install(_ snapshot: SnapshotCopy)
     func sampleLogDisk() -> DiskSample
 }
 
 /// The queue of the apply thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
 ///
-/// A request sees at least the entries that were submitted before it. No result is ahead of the `applied` messages before it, but
+/// A request sees at least the entries whose `applied` messages had arrived. No result is ahead of those messages before it, but
 /// that of a read may be behind them. So may that of a v3 catch-up query; that of a v2 history lookup reflects exactly them.
 package protocol StateQueue: AnyObject {
     /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.

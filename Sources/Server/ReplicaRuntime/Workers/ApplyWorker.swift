@@ -1,5 +1,6 @@
 import Auth
 import Codec
+import DequeModule
 import History
 import MVCC
 import Raft
@@ -49,7 +50,9 @@ final class ApplyWorker: @unchecked Sendable {
     }
 
     private let inbox = Inbox<Item>()
-    /// The payload bytes that are queued in `inbox` or being applied.
+    /// The chunks of entries that wait for the end of a stall. Other items overtake them, and see the applied state.
+    private var unapplied = Deque<(chunk: ArraySlice<LogEntry>, bytes: Int)>()
+    /// The payload bytes that are in `inbox` or `unapplied`.
     private let queuedBytes = Atomic<Int>(0)
     /// The approximate size of the changes that are applied but not flushed.
     private let unwritten = Atomic<Int>(0)
@@ -158,7 +161,9 @@ final class ApplyWorker: @unchecked Sendable {
 
     /// While changes are buffered, the thread must wake up to flush them in time. While work waits for a flush, it must wake up to
     /// notice a stall, because only a successful flush wakes it.
-    private var waitMilliseconds: Int? { bufferingSince == nil && flushWaiters.isEmpty ? nil : FlushPolicy.ageMilliseconds }
+    private var waitMilliseconds: Int? {
+        bufferingSince == nil && flushWaiters.isEmpty && unapplied.isEmpty ? nil : FlushPolicy.ageMilliseconds
+    }
 
     /// Processes `items`. Returns true if one of them was `stop`.
     private func process(_ items: [Item]) throws(StorageError) -> Bool {
@@ -169,6 +174,7 @@ final class ApplyWorker: @unchecked Sendable {
         }
         readPools.beginTurn(stateMachine)
         var messages: [LoopMessage] = []
+        try applyQueued(&messages)
         for item in items {
             if case .stop = item { isStopping = true } else { try handle(item, &messages) }
         }
@@ -200,11 +206,8 @@ final class ApplyWorker: @unchecked Sendable {
     private func handle(_ item: Item, _ messages: inout [LoopMessage]) throws(StorageError) {
         switch item {
         case .entries(let entries):
-            for chunk in ApplyWorker.chunks(entries) {
-                try apply(chunk, &messages)
-                queuedBytes.subtract(entries.bytes(chunk.indices), ordering: .relaxed)
-                try flushIfFull(&messages)
-            }
+            for chunk in ApplyWorker.chunks(entries) { unapplied.append((chunk, entries.bytes(chunk.indices))) }
+            try applyQueued(&messages)
         case .read(let listing) where listing.cancellation.isCancelled:
             messages.append(.read(number: listing.number, ReadResult(.unavailable(.stopped), index: 0)))
         case .read(let listing): try read(listing, &messages)
@@ -243,19 +246,29 @@ final class ApplyWorker: @unchecked Sendable {
     static let largeResultBytes = 1 << 16
 
     private func read(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) throws(StorageError) {
-        // Without disk space for a temporary file, build the listing here however long it takes: reads must work on a full disk.
-        guard !listing.isWithoutFile, !flushWorker.isStalled else { return try read(listing, within: .unlimited, &messages) }
+        guard !listing.isWithoutFile, !flushWorker.isStalled else { return try readWithoutFile(listing, &messages) }
         let key = ListingKey(path: listing.path, isRecursive: listing.isRecursive)
         if let until = tooLarge[key] {
             if WallClock.monotonic < until { return flushWaiters.append((stateMachine.applied.index, .listing(listing))) }
             tooLarge[key] = nil
         }
-        try read(listing, within: ApplyWorker.listingBudget, &messages)
+        if try read(listing, within: ApplyWorker.listingBudget, &messages) { return }
+        if tooLarge.count >= ApplyWorker.maxTooLargeEntries { tooLarge = [:] }
+        tooLarge[key] = WallClock.monotonic + ApplyWorker.tooLargeNanoseconds
+        flushWaiters.append((stateMachine.applied.index, .listing(listing)))
     }
 
+    /// Builds a large listing in memory, because reads must work on a full disk.
+    private func readWithoutFile(_ listing: V2ScanWorker.Listing, _ messages: inout [LoopMessage]) throws(StorageError) {
+        if try read(listing, within: ListingBudget(nodes: responseLimit.keys, bytes: responseLimit.bytes), &messages) { return }
+        let reason = Unavailable.exceedsBudget("until the disk can be written, there are too many keys to list")
+        messages.append(.read(number: listing.number, ReadResult(.unavailable(reason), index: stateMachine.tree.index)))
+    }
+
+    /// Returns false if the listing exceeds the budget.
     private func read(
         _ listing: V2ScanWorker.Listing, within budget: ListingBudget, _ messages: inout [LoopMessage]
-    ) throws(StorageError) {
+    ) throws(StorageError) -> Bool {
         try reader.beginRead()
         var budget = budget
         switch try stateMachine.tree.get(listing.path, recursive: listing.isRecursive, within: &budget) {
@@ -265,16 +278,13 @@ final class ApplyWorker: @unchecked Sendable {
             if bytes > ApplyWorker.largeResultBytes { postWithBackpressure(&messages, bytes: bytes) }
         case .failure(let error):
             messages.append(.read(number: listing.number, ReadResult(.rejected(error), index: stateMachine.tree.index)))
-        case nil:
-            if tooLarge.count >= ApplyWorker.maxTooLargeEntries { tooLarge = [:] }
-            tooLarge[ListingKey(path: listing.path, isRecursive: listing.isRecursive)] =
-                WallClock.monotonic + ApplyWorker.tooLargeNanoseconds
-            flushWaiters.append((stateMachine.applied.index, .listing(listing)))
+        case nil: return false
         }
+        return true
     }
 
-    /// The keys of a lease are read in one piece, and so have the same limit as the result of a write.
-    private var leaseResponseLimit: RangeLimit {
+    /// What is read in one piece has the same limit as the result of a write.
+    private var responseLimit: RangeLimit {
         RangeLimit(keys: stateMachine.maxResponseBytes / KeyValue(key: []).bytes, bytes: stateMachine.maxResponseBytes)
     }
 
@@ -326,12 +336,12 @@ final class ApplyWorker: @unchecked Sendable {
             case .listing(let listing) where index <= stateMachine.flushed.index || listing.cancellation.isCancelled:
                 v2ScanWorker.submit(listing)
             case .listing(let listing) where flushWorker.isStalled:
-                try read(listing, within: .unlimited, &messages)
+                try readWithoutFile(listing, &messages)
                 try reader.endRead()
             case .leaseKeys(let query) where index <= stateMachine.flushed.index:
-                inbox.submit(.readRevisions([.leaseKeys(query, below: leaseResponseLimit)]))
+                inbox.submit(.readRevisions([.leaseKeys(query, below: responseLimit)]))
             case .leaseKeys(let query) where flushWorker.isStalled:
-                let keys = try stateMachine.keys(for: query, below: leaseResponseLimit)
+                let keys = try stateMachine.keys(for: query, below: responseLimit)
                 append(keys == nil ? .tooManyLeaseKeys(query) : .leaseKeys(query, keys), to: &messages)
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
             case .query(_, let cancellation, let done) where flushWorker.isStalled || cancellation.isCancelled: done(nil)
@@ -361,6 +371,7 @@ final class ApplyWorker: @unchecked Sendable {
         stateMachine.maxResponseBytes = old.maxResponseBytes
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
+        for (_, bytes) in exchange(&unapplied, with: []) { queuedBytes.subtract(bytes, ordering: .relaxed) }
         guard stateMachine.applied == manifest.applied else {
             throw .corrupted(
                 file: statePath, location: "table state",
@@ -407,6 +418,22 @@ final class ApplyWorker: @unchecked Sendable {
         waitForFlush()
     }
 
+    /// During a stall, committed entries would otherwise keep all the values that they replace in memory.
+    private var isOutOfMemory: Bool {
+        stateMachine.bufferedBytes > max(ApplyWorker.maxQueuedBytes, stateMachine.maxResponseBytes) && flushWorker.isStalled
+    }
+
+    private func applyQueued(_ messages: inout [LoopMessage]) throws(StorageError) {
+        while let chunk = unapplied.first?.chunk, !isOutOfMemory {
+            try apply(chunk, &messages)
+            if chunk.last?.index ?? 0 <= stateMachine.applied.index {
+                queuedBytes.subtract(unapplied.removeFirst().bytes, ordering: .relaxed)
+            }
+            try flushIfFull(&messages)
+        }
+    }
+
+    /// Skips the entries that are already applied, and ends early if `isOutOfMemory`.
     private func apply(_ entries: ArraySlice<LogEntry>, _ messages: inout [LoopMessage]) throws(StorageError) {
         guard !entries.isEmpty else { return }
         try reader.beginRead()
@@ -433,6 +460,7 @@ final class ApplyWorker: @unchecked Sendable {
                 emitBatch()
                 postWithBackpressure(&messages, bytes: exchange(&loadedBytes, with: 0))
                 try flushIfFull(&messages)
+                if isOutOfMemory { return }
                 try reader.beginRead()
                 start = WallClock.monotonic
                 bufferedAtStart = stateMachine.bufferedBytes
@@ -467,7 +495,7 @@ final class ApplyWorker: @unchecked Sendable {
         // Each commit wakes this thread, so the limit does not outlast its flush.
         let awaitsFlush = stateMachine.isFlushing && !flushWorker.isStalled
         pendingAllowed.store(awaitsFlush ? flushPolicy.pendingBytesAllowed : .max, ordering: .relaxed)
-        // During a stall the loop rejects new writes, so the buffer hardly grows, and reads must continue.
+        // During a stall reads must continue, and `applyQueued` bounds the buffer.
         while stateMachine.isFlushing, !flushWorker.isStalled, flushPolicy.blocksApply {
             if let removedHash = flushWorker.handoff.takeCommit() {
                 completeFlush(removedHash)
