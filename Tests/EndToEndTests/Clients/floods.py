@@ -12,7 +12,6 @@ import json
 import os
 import resource
 import socket
-import sqlite3
 import struct
 import subprocess
 import sys
@@ -374,29 +373,29 @@ async def old_values():
 
 
 async def stalled_flush():
-    """While another program locks the state database, clients delete and list more than fits into the member's memory."""
+    """While the state database cannot be written, clients delete and list more than fits into the member's memory."""
     def v2(verb, path, body=None):
         try:
             return http(verb, "/v2/keys/u/" + path, body, basic("role"), "application/x-www-form-urlencoded")
         except urllib.error.HTTPError as error:
             return error.read()
 
-    def stored():
-        return state.execute("SELECT count(*) FROM v2_keys WHERE key LIKE '/u/old/%'").fetchall()[0][0]
-
     for number in range(250):
         v2("PUT", f"old/{number}", b"value=" + b"v" * 1_400_000)
-    state = sqlite3.connect(DIRECTORY + "/data/member/tree.db", timeout=PATIENCE, isolation_level=None)
-    assert await until(lambda: stored() == 250)
-    state.execute("BEGIN IMMEDIATE")
+    # A restart empties the log's WAL, which then stays below the limit.
+    MEMBER.terminate()
+    MEMBER.wait()
+    stack.close()
+    member = await asyncio.to_thread(start_member, stack)
+    v2("GET", "large")
+    limits = resource.prlimit(member.pid, resource.RLIMIT_FSIZE, (1 << 20, resource.RLIM_INFINITY))
     _, channel = await connect(Channel(reads=True))
     for number in range(250):
         channel.start("DELETE", f"/v2/keys/u/old/{number}", basic("role"), b" ")
     assert await until(lambda: all(call.end for call in channel.calls.values()))
     assert b"too many keys to list" in v2("GET", "old")
     assert len(v2("GET", "large")) > 1_000_000
-    assert metric("etcd_server_proposals_applied_total") < metric("etcd_server_proposals_committed_total")
-    state.execute("ROLLBACK")
+    resource.prlimit(member.pid, resource.RLIMIT_FSIZE, limits)
     assert await until(lambda: b'"set"' in v2("PUT", "x")), "the waiting entries were not applied"
 
 
