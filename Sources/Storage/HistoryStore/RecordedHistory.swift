@@ -247,8 +247,7 @@ package final class RecordedHistory {
         try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             var remaining = keys
             if let next = page.next { remaining.range.end = .before(next) }
-            let count = limit.items == .max ? .max : limit.items + 1
-            let changed = try segment.changedKeys(of: remaining, where: isVisible, after: start, upTo: end, count: count)
+            let changed = try segment.changedKeys(of: remaining, where: isVisible, after: start, upTo: end, limit: limit)
             if !changed.isEmpty { page = try RecordedHistory.merge(page, changed, of: segment, limit) }
             return true
         }

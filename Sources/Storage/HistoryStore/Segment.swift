@@ -232,17 +232,23 @@ package final class Segment {
         }
     }
 
-    /// The first `count` selected keys that those entries changed, with the numbers of their first and last changes.
+    /// The first selected keys that those entries changed, with the numbers of their first and last changes: enough to fill a
+    /// page, and one more, at which the next page starts.
     func changedKeys(
-        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64, count: Int
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64,
+        limit: PageLimit
     ) throws(StorageError)
         -> [(key: [UInt8], first: Int64, last: Int64)]
     {
         var found: [(key: [UInt8], first: Int64, last: Int64)] = []
+        var bytes = 0
         try select("key, min(change), max(change)", keys, start, end, "GROUP BY key ORDER BY key") { row in
             let key = row.bytes(0)
-            if keys.contains(key), isVisible?(key) ?? true { found.append((key, row.integer(1), row.integer(2))) }
-            return found.count < count
+            guard keys.contains(key), isVisible?(key) ?? true else { return true }
+            let fits = found.isEmpty || found.count < limit.items && bytes < limit.bytes
+            found.append((key, row.integer(1), row.integer(2)))
+            bytes += key.count
+            return fits
         }
         return found
     }

@@ -1,6 +1,5 @@
 import Codec
 import History
-import HistoryStore
 import MVCC
 import Members
 import Raft
@@ -12,6 +11,8 @@ import StorageFiles
 import TestSupport
 import Testing
 
+@testable import HistoryStore
+
 @Suite("Recorded history against a model")
 struct RecordingTests {
     private static let seeds = Soak.seeds(6, soak: 200)
@@ -21,6 +22,19 @@ struct RecordingTests {
         let member = try RecordingMember(HistoryModel(seed: seed, count: Self.entries), seed: seed, .init(hasGaps: hasGaps))
         try member.run(upTo: member.model.last)
         return member
+    }
+
+    @Test func differencesLoadOneKeyBeyondTheBytesOfAPage() throws {
+        let member = try makeMember(1, hasGaps: false)
+        var largest = (limited: 0, all: 0)
+        for part in try member.history().parts {
+            func count(_ limit: PageLimit) throws -> Int {
+                try part.segment.open().changedKeys(of: .all(.v3), after: part.start, upTo: part.end, limit: limit).count
+            }
+            largest = try (max(largest.limited, count(PageLimit(bytes: 1))), max(largest.all, count(PageLimit())))
+        }
+        #expect(largest.limited == 2 && largest.all > 2)
+        extendLifetime(member)
     }
 
     @Test func modelProducesEveryActionAndOutcome() {
