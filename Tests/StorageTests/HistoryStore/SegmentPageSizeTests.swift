@@ -45,6 +45,22 @@ struct SegmentPageSizeTests {
         for segment in segments { try segment.open().verify() }
     }
 
+    @Test func flushOfLongKeysIsIndexedBeforeTheyAreTooManyToSort() throws {
+        let temporary = try TemporaryDirectory()
+        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        fixture.stateMachine.isRecording = true
+        fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
+        for index in 1...70 as ClosedRange<UInt64> {
+            let put = PutRequest(key: [UInt8](repeating: UInt8(index), count: 1 << 20), value: [])
+            let payload = MVCCCodec.encode(.operation(.put(put)), time: 1, client: [], request: index)
+            _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+        }
+        try fixture.flush()
+        let segments = SegmentCatalog(directory: directory).list().segments
+        #expect(try segments.map { try $0.open().hasKeyIndex } == [true])
+        for segment in segments { try segment.open().verify() }
+    }
+
     @Test func largeDeletionStartsASegmentWithLargePages() throws {
         let temporary = try TemporaryDirectory()
         let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))

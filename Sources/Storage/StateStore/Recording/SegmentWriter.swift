@@ -220,6 +220,8 @@ package final class SegmentWriter {
     ) throws(StorageError) {
         changeCount += 1
         keyBytes += key.count
+        // The size of a deletion of long keys, or of a v2 directory, is not known in advance.
+        if keyBytes > 2 * Self.maxKeyBytes || changeCount > 2 * Self.maxChanges { try prepareForLargeDeletion() }
         let (previous, value) = values.place(
             before: before, after: after, of: key, in: space, change: changeCount, entry: entry.entry)
         try spend(64 + key.count + (value?.bytes?.count ?? 0) + (previous?.bytes?.count ?? 0))
