@@ -380,7 +380,7 @@ async def stalled_flush():
         except urllib.error.HTTPError as error:
             return error.read()
 
-    for number in range(250):
+    for number in range(280):
         v2("PUT", f"old/{number}", b"value=" + b"v" * 1_400_000)
     # A restart empties the log's WAL, which then stays below the limit.
     MEMBER.terminate()
