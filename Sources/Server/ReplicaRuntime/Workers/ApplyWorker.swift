@@ -283,7 +283,7 @@ final class ApplyWorker: @unchecked Sendable {
         return true
     }
 
-    /// What is read in one piece has the same limit as the result of a write.
+    /// A list that is read in one piece has the same limit as the result of a write.
     private var responseLimit: RangeLimit {
         RangeLimit(keys: stateMachine.maxResponseBytes / KeyValue(key: []).bytes, bytes: stateMachine.maxResponseBytes)
     }
