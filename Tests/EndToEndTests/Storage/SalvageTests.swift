@@ -125,7 +125,9 @@ struct SalvageTests {
         let data = pages.dropFirst(try rootPages(file, "lease_checkpoints")[0])
         let singles = [1] + roots + data.shuffled(using: &generator).prefix(Soak.count(5, soak: pages.count))
         // Without two pages of the schema, the root user may be lost too, which is another test's subject.
-        let rows = data.filter {
+        // So is the loss of both an API's authentication switch and its users.
+        let switches = try rootPages(file, "v2_auth", "v3_auth")
+        let rows = data.filter { !switches.contains($0) }.filter {
             Data(original[($0 - 1) * Self.pageBytes..<$0 * Self.pageBytes]).range(of: Data("CREATE ".utf8)) == nil
         }
         let groups = (0..<Soak.count(3, soak: 100)).map { _ in Array(rows.shuffled(using: &generator).prefix(8)) }
