@@ -58,8 +58,10 @@ private final class CountedServer {
         let compiled = try Run("clang", ["-O1", "-shared", "-fPIC", "-o", testDir("counters.so"), source, "-ldl"])
         guard compiled.succeeded else { throw Failure(compiled.text) }
         try Files.write(Array(repeating: 0, count: 32), to: testDir("counters"))
+        // The steps of a scrub would count for whichever request is being measured when it starts.
         server = try Server(
-            testDir("data"), environment: ["LD_PRELOAD": testDir("counters.so"), "COUNTERS_FILE": testDir("counters")])
+            testDir("data"), flags: ["--scrub-interval", "0"],
+            environment: ["LD_PRELOAD": testDir("counters.so"), "COUNTERS_FILE": testDir("counters")])
         connection = try BatchConnection(port: server.port)
         for start in stride(from: 0, to: Self.keys, by: 100) {
             try connection.call("KV/Put", (start..<start + 100).map { Self.put("/stored/\($0)") })
