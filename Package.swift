@@ -252,7 +252,7 @@ let targets: [Target] = [
         "StorageTests",
         [
             "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
-            "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
+            "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
         ]),
     tests(
         "ReplicaRuntimeTests",

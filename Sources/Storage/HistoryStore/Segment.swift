@@ -45,6 +45,9 @@ package final class Segment {
     }
 
     init?(_ connection: Connection, _ file: HistoryFile, isChecked: Bool = false) throws(StorageError) {
+        // The checks must see one schema, and the writer of an open segment may add the key index at any time.
+        try connection.execute("BEGIN")
+        defer { connection.rollBack() }
         if !isChecked, try !Segment.checkSchema(connection, file) { return nil }
         guard let header = try Segment.readHeader(connection, file) else {
             return nil
