@@ -59,22 +59,39 @@ package struct RestoreVerification: Sendable {
         for directory in try timeline.map({ (id) throws(StorageError) in [try archive.open(timeline: id).path] })
             ?? archive.directories
         {
-            var result = TimelineResult(path: directory, timeline: Archive.timeline(of: directory))
-            do throws(StorageError) { try test(&result, from: archive.source, in: scratch.path, progress) } catch .diskFull(
-                let text)
-            {
-                throw .failed("no space left on the device: \(text); choose another place with --scratch-dir")
-            } catch { report(error) }
-            timelines.append(result)
+            try verify(directory, from: archive.source, in: scratch.path, progress)
         }
     }
 
+    private static let maxAttempts = 3
+
+    /// Starts again if files have vanished meanwhile, because pruning would otherwise look like damage.
+    private mutating func verify(_ path: String, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?)
+        throws(StorageError)
+    {
+        let before = self
+        for _ in 1...Self.maxAttempts {
+            self = before
+            var result = TimelineResult(path: path, timeline: Archive.timeline(of: path))
+            var listed: ArchivedTimeline?
+            do throws(StorageError) {
+                let timeline = try ArchivedTimeline(path, source: source)
+                listed = timeline
+                try test(timeline, &result, in: scratch, progress)
+            } catch .diskFull(let text) {
+                throw .failed("no space left on the device: \(text); choose another place with --scratch-dir")
+            } catch { report(error) }
+            timelines.append(result)
+            guard problems != before.problems, listed?.hasVanishedFiles == true else { return }
+        }
+        notices.append("\(path): files were removed during each attempt, which may explain its problems; verify it again")
+    }
+
     private mutating func test(
-        _ result: inout TimelineResult, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?
+        _ timeline: ArchivedTimeline, _ result: inout TimelineResult, in scratch: String, _ progress: ProgressReport?
     )
         throws(StorageError)
     {
-        let timeline = try ArchivedTimeline(result.path, source: source)
         let history = try timeline.open(progress: progress)
         (result.timeline, result.gaps, result.end) = (history.timeline, history.gaps, history.windows.last?.end)
         (result.segments, result.bases) = (history.segments.count, history.bases.count)

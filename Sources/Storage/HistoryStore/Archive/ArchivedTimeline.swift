@@ -22,6 +22,7 @@ package final class ArchivedTimeline {
     package private(set) var ignoredNames: [String] = []
     /// Ordered by `start`, including those that have failed to open.
     private(set) var listed: [HistoryFile] = []
+    private let names: [String]
     let source: ArchiveSource
     private(set) var failures: [HistoryFile: StorageError] = [:]
     private var segments: [HistoryFile: SegmentCatalog.Item] = [:]
@@ -35,7 +36,8 @@ package final class ArchivedTimeline {
         let (directory, prefix) = Archive.locate(path)
         (self.path, self.directory, self.source) = (path, directory, source)
         timeline = Archive.timeline(of: path)
-        let (names, start) = (try source.list(directory), prefix?.description ?? "")
+        names = try source.list(directory)
+        let start = prefix?.description ?? ""
         var encoded: [(file: HistoryFile, name: String)] = []
         for name in names where name.hasPrefix(start) {
             if let file = HistoryFile(name: name) {
@@ -63,6 +65,11 @@ package final class ArchivedTimeline {
 
     /// The files that are not known to be unreadable, ordered by `start`.
     package var files: [HistoryFile] { failures.isEmpty ? listed : listed.filter { failures[$0] == nil } }
+
+    /// Whether a segment or a base snapshot has been removed since the listing. A remote archive is never listed again.
+    package var hasVanishedFiles: Bool {
+        Set(names).subtracting((try? source.list(directory)) ?? names).contains { HistoryFile(name: $0) != nil }
+    }
 
     /// `files`, divided at the gaps.
     private var runs: [(files: [HistoryFile], start: UInt64, end: UInt64)] {
