@@ -35,6 +35,7 @@ struct BackupTests {
             let index = try client.put("/index", "\(number)").index
             let report = try JSONDecoder().decode(BackupReport.self, from: Data(run.text.utf8))
             #expect(report.v2Index >= before.highestIndex && report.v2Index <= index)
+            #expect(ISO8601DateFormatter().date(from: report.created) != nil)
         }
         let plain = try client.request("GET", "/etclite/backup")
         #expect(plain.status == 200 && plain.headers["content-length"] == "\(plain.body.count)")
@@ -73,6 +74,18 @@ struct BackupTests {
 
     private struct BackupReport: Decodable {
         let v2Index: UInt64
+        let created: String
+    }
+
+    @Test func backupOfAFrozenMemberFailsAtItsTimeoutAndLeavesNoFile() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        server.child.send(SIGSTOP)
+        defer { server.child.send(SIGCONT) }
+        let run = try Program.etcliteutl(
+            "backup", "--endpoints", "127.0.0.1:\(server.port)", "--command-timeout", "1s", testDir("saved.db"))
+        #expect(run.termination == .exit(1) && run.text.contains("deadline exceeded"), "\(run.text)")
+        #expect(!Files.names(testDir.path).contains { $0.contains("saved.db") })
     }
 
     @Test(

@@ -1,11 +1,11 @@
 import ArgumentParser
+import GoCompat
+import HistoryStore
 import OperatorText
 import Presentation
 import Recovery
 import StateTransfer
 import StorageFiles
-
-import enum GoCompat.JSONValue
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -20,6 +20,15 @@ struct BackupCommand: AsyncParsableCommand {
             """)
 
     @OptionGroup(title: "Connection") var connection: ConnectionOptions
+
+    @Option(
+        help: ArgumentHelp("Fail if a download takes longer, such as 10m. By default, there is no limit.", valueName: "duration"),
+        transform: { text in
+            let nanoseconds = GoLiteral.duration(text, allowsDays: true) ?? 0
+            guard nanoseconds > 0 else { throw ValidationError("expected a positive duration, such as 10m") }
+            return .nanoseconds(min(nanoseconds, HistorySettings.maxDuration))
+        })
+    var commandTimeout: Duration?
 
     @Flag(help: "Back up only the state database (tree.db), for when the log is unreadable. The latest writes may be missing.")
     var treeOnly = false
@@ -49,7 +58,9 @@ struct BackupCommand: AsyncParsableCommand {
 
     private func copy(to file: String) async throws -> (CopyManifest, UncommittedTail?) {
         if paths.count == 1 {
-            return (try await connection.downloadBackup(to: file, progress: common.progressReporter()), nil)
+            return (
+                try await connection.downloadBackup(to: file, within: commandTimeout, progress: common.progressReporter()), nil
+            )
         }
         if treeOnly {
             let manifest = try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter())
@@ -87,7 +98,8 @@ extension CopyManifest {
 
     func json(file: String, bytes: Int, omittedTail: UncommittedTail? = nil) -> JSONValue {
         [
-            "file": file, "memberID": "\(member)", "clusterID": "\(cluster)", "created": created,
+            "file": file, "memberID": "\(member)", "clusterID": "\(cluster)",
+            "created": created.split(separator: " ").joined(separator: "T") + "Z",
             "appliedIndex": applied.index.value, "appliedTerm": applied.term.value, "revision": revision, "v2Index": keysIndex,
             "lastEntryTime": TimeText.json(time), "uncommittedEntries": omittedTail?.count ?? 0, "nodes": nodes, "keys": keys,
             "stateHash": stateHash, "schema": schema, "bytes": bytes,

@@ -66,7 +66,9 @@ struct ConnectionOptions: ParsableArguments {
     }
 
     /// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.
-    func downloadBackup(to path: String, progress: @escaping ProgressReport) async throws -> CopyManifest {
+    func downloadBackup(to path: String, within timeout: Duration?, progress: @escaping ProgressReport) async throws
+        -> CopyManifest
+    {
         let urls = try urls()
         guard urls.count == 1 else { throw ValidationError("a backup comes from one member; name only one in --endpoints") }
         let url = urls[0].with(target: "/etclite/backup")
@@ -74,9 +76,11 @@ struct ConnectionOptions: ParsableArguments {
         if let (name, password) = try credentials() {
             headers.append("Authorization", "Basic " + Data("\(name):\(password)".utf8).base64EncodedString())
         }
+        var request = HTTPClientRequest(method: "GET", url: url, headers: headers)
+        request.deadlines.total = timeout
         let incoming = try IncomingBackup(to: path)
         do {
-            let stateHash = try await receive(url, headers, into: incoming, progress)
+            let stateHash = try await receive(request, into: incoming, progress)
             progress("verifying the backup", 0, nil)
             return try incoming.finish(stateHash: stateHash)
         } catch {
@@ -86,11 +90,11 @@ struct ConnectionOptions: ParsableArguments {
         }
     }
 
-    private func receive(_ url: HTTPURL, _ headers: HTTPClientHeaders, into incoming: IncomingBackup, _ progress: ProgressReport)
+    private func receive(_ request: HTTPClientRequest, into incoming: IncomingBackup, _ progress: ProgressReport)
         async throws -> String?
     {
         let client = HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: try .forClient(tls()))
-        return try await client.withResponse(to: HTTPClientRequest(method: "GET", url: url, headers: headers)) { head, body in
+        return try await client.withResponse(to: request) { head, body in
             guard head.status == 200 else {
                 var reason: [UInt8] = []
                 for try await chunk in body where reason.count < 4096 { reason += chunk }
@@ -101,7 +105,7 @@ struct ConnectionOptions: ParsableArguments {
                     default: ""
                     }
                 throw StorageError.failed(
-                    "\(url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
+                    "\(request.url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
                 )
             }
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
