@@ -19,7 +19,7 @@ package struct LargeDeletion: Equatable, Sendable {
     }
 }
 
-/// A position within a revision that is read from the history in pieces. Only the table that made it interprets it.
+/// A position within a revision that is read in pieces. Only the table that made it interprets it.
 package struct RevisionCursor: Equatable, Sendable {
     package let revision: Int64
     /// The number of the next change to scan.

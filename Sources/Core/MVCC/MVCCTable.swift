@@ -1,4 +1,4 @@
-/// The storage behind an `MVCCStore`: keys, their history and leases. Tests use memory; the server uses write buffers over
+/// The storage behind an `MVCCStore`: keys, their revisions and leases. Tests use memory; the server uses write buffers over
 /// SQLite. A table never yields.
 package protocol MVCCTable: MVCCView {
     /// - Parameter old: The key's current state as returned by `state(of:)`, possibly without its value.

@@ -1,4 +1,4 @@
-/// Read access to keys and their history.
+/// Read access to keys and their revisions.
 ///
 /// A view validates nothing. In every method, a `revision` of nil means the latest state, including writes just made. Any other
 /// revision is neither compacted nor in the future, and is never the revision being written.

@@ -122,7 +122,7 @@ package enum OperationResult: Equatable, Sendable {
 package enum MVCCCommand: Equatable, Sendable {
     /// A put, a deletion, or a transaction that may write.
     case operation(Operation)
-    /// Allows the history before `revision` to be discarded.
+    /// Allows the revisions before `revision` to be discarded.
     case compact(revision: Int64)
     /// Makes every member erase the log entries up to `index` from its files. It changes no key.
     case forget(index: UInt64)

@@ -9,7 +9,7 @@ package struct Event: Equatable, Sendable {
         case delete = 5
         case compareAndDelete = 6
         case expire = 7
-        /// An internal cluster change. It occupies an index in the history, but affects no key and reaches no watcher.
+        /// An internal cluster change. It occupies a v2 index, but affects no key and reaches no watcher.
         case cluster = 8
 
         /// True for the actions that remove a node.
@@ -26,7 +26,7 @@ package struct Event: Equatable, Sendable {
     package var previous: TreeNode?
     /// The time of the log entry, in nanoseconds since 1970 UTC. The reported `ttl` is relative to it.
     package var time: Int64
-    /// A refresh occupies an index in the history but reaches no watcher.
+    /// A refresh occupies a v2 index but reaches no watcher.
     package var isRefresh: Bool
     /// Watched paths strictly below a removed directory at which a node existed. Their watchers are notified, as in etcd. Not
     /// stored.
@@ -53,16 +53,16 @@ package struct Event: Equatable, Sendable {
         previous?.expiration = previousTime
     }
 
-    /// Whether a watch with a past `waitIndex` finds the event in the history.
+    /// Whether a watch with a past `waitIndex` finds the event.
     ///
     /// Unlike a live watcher, it finds hidden keys. The removal of a directory matches every path that has the directory's path
-    /// as a string prefix, including paths that never existed, and `/d2` for `/d`. Both are quirks of etcd's history scan.
+    /// as a string prefix, including paths that never existed, and `/d2` for `/d`. Both are quirks of etcd's event scan.
     package func matchesSearch(path watched: TreePath, recursive: Bool) -> Bool {
         guard isVisibleToWatchers else { return false }
         if path == watched || recursive && path.isBelow(watched) { return true }
         return action.isRemoval && node.isDirectory && watched.bytes.starts(with: path.bytes)
     }
 
-    /// False for events that occupy an index in the history but reach no watcher.
+    /// False for events that occupy a v2 index but reach no watcher.
     package var isVisibleToWatchers: Bool { !isRefresh && action != .cluster }
 }

@@ -38,7 +38,7 @@ package struct KeyTree<Table: NodeTable> {
         return outcome
     }
 
-    /// Assigns the next index to an internal cluster entry (a member or version change), which occupies an index in the history
+    /// Assigns the next index to an internal cluster entry (a member or version change), which occupies a v2 index
     /// but touches no key, as in etcd.
     ///
     /// - Returns: The index of that entry.

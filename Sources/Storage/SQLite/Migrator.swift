@@ -55,8 +55,8 @@ package enum Migrator {
     package static func unknownFormat(of file: String, applicationID: Int64) -> StorageError {
         guard applicationID != 0 else {
             return .rejected(
-                "\(file) has an unknown format: it has no application ID. Of the files of the first 1.0.0-rc.1 builds, only "
-                    + "backups can be used, with etcliteutl restore; see \"Upgrade\" in docs/operations.md")
+                "\(file) has an unknown format: it has no application ID. If it is from 1.0.0-rc.1, make a backup with that "
+                    + "version, and give it to etcliteutl restore; see \"Upgrade\" in docs/operations.md")
         }
         return .rejected(
             "\(file) has an unknown format: its application ID or schema number is not valid for this kind of file; "
