@@ -103,16 +103,16 @@ struct ArchiveLifeCycleTests {
         #expect(try RestoreVerification(archive.path).problems == [] && archive.pruning(seconds: 15).files == [])
     }
 
-    @Test(arguments: [false, true]) func verificationBesideAPrunerReportsOnlyRealDamage(isDamaged: Bool) throws {
+    @Test(arguments: [false, true]) func verificationBesideAPrunerReportsOnlyRealGaps(hasGap: Bool) throws {
         let archive = try CompressedArchive()
         var pruning: ArchivePruning? = try archive.pruning(seconds: 15)
         let verification = try RestoreVerification(archive.path) { _, done, _ in
             guard done >= 3, let pruner = pruning.take() else { return }
             try? pruner.removeFiles()
-            if isDamaged { try? FileOperations.remove(archive.path + ArchivingMember.segment(49, 50) + ".zst") }
+            if hasGap { try? FileOperations.remove(archive.path + ArchivingMember.segment(49, 50) + ".zst") }
         }
         #expect(verification.timelines.map(\.bases) == [3])
-        #expect(verification.problems.map { $0.contains("has a gap") } == (isDamaged ? [true] : []), "\(verification.problems)")
+        #expect(verification.problems.map { $0.contains("has a gap") } == (hasGap ? [true] : []), "\(verification.problems)")
     }
 
     @Test func interruptedPruningLeavesNoGapAndIsContinued() throws {

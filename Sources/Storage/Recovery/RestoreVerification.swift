@@ -65,7 +65,7 @@ package struct RestoreVerification: Sendable {
 
     private static let maxAttempts = 3
 
-    /// Starts again if files have vanished meanwhile, because pruning would otherwise look like damage.
+    /// Starts again if files have vanished meanwhile, because pruning would otherwise look like lost files.
     private mutating func verify(_ path: String, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?)
         throws(StorageError)
     {

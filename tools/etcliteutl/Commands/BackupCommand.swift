@@ -1,11 +1,13 @@
 import ArgumentParser
-import GoCompat
 import HistoryStore
 import OperatorText
 import Presentation
 import Recovery
 import StateTransfer
 import StorageFiles
+
+import enum GoCompat.GoLiteral
+import enum GoCompat.JSONValue
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
