@@ -11,6 +11,7 @@ import V2Store
 package final class StateReader {
     package let connection: Connection
     private let selectNode: Statement
+    private let seekNode: Statement
     private let selectPathsAfter: Statement
     private let selectChildren: Statement
     private let selectChildNames: Statement
@@ -31,6 +32,8 @@ package final class StateReader {
         self.connection = connection
         schema = try Migrator.version(of: connection)
         selectNode = try connection.prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
+        seekNode = try connection.prepare(
+            "SELECT (SELECT 1 FROM change_values WHERE \"index\" = value_index) FROM nodes WHERE parent = ? AND name = ?")
         selectPathsAfter = try connection.prepare(
             "SELECT parent, name FROM nodes WHERE (parent, name) > (?, ?) ORDER BY parent, name LIMIT ?")
         selectChildren = try connection.prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? ORDER BY name")
@@ -98,12 +101,21 @@ package final class StateReader {
     }
 
     package func node(at path: TreePath) throws(StorageError) -> TreeNode? {
-        guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return nil }
-        try selectNode.bind(1, text: path.bytes[..<slash])
-        try selectNode.bind(2, text: path.bytes[(slash + 1)...])
-        guard try selectNode.step() else { return nil }
+        guard try step(selectNode, to: path) else { return nil }
         defer { selectNode.reset() }
         return try node(selectNode)
+    }
+
+    /// Reads the page of a node and the first page of its value. Whole values, loaded by many threads, would take too much memory.
+    func prefetchNode(at path: TreePath) throws(StorageError) {
+        if try step(seekNode, to: path) { seekNode.reset() }
+    }
+
+    private func step(_ query: Statement, to path: TreePath) throws(StorageError) -> Bool {
+        guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return false }
+        try query.bind(1, text: path.bytes[..<slash])
+        try query.bind(2, text: path.bytes[(slash + 1)...])
+        return try query.step()
     }
 
     /// Up to `count` paths after `path`, ordered by parent and name. An empty path starts at the beginning.

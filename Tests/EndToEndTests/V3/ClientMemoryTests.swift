@@ -16,6 +16,41 @@ struct ClientMemoryTests {
         #expect(mebibytes == 16 ? (2..<16).contains(buffered) : buffered == 16)
     }
 
+    @Test(arguments: ["prevValue=x", "prevIndex=99999"])
+    func failedV2ComparesDoNotEachHoldTheStoredValue(condition: String) throws {
+        try Program.skipUnlessMemoryIsMeasurable()
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--memory-budget", "\(128 << 20)"])
+        try #require(
+            try server.client(timeoutSeconds: 120).putWithoutEcho("/k", String(repeating: "x", count: 4 << 20)).isSuccess)
+        try server.stop()
+        try server.restart()
+        let before = try server.child.bytes(of: .peak)
+        // The requests arrive together, and their clients leave.
+        server.child.send(SIGSTOP)
+        for _ in 0..<100 {
+            try RawClient(port: Int(server.port), seconds: 60).send("DELETE /v2/keys/k?\(condition) HTTP/1.1\r\nHost: a\r\n\r\n")
+        }
+        server.child.send(SIGCONT)
+        try #require(eventually(within: 120) { (try? server.client().put("/after", "x").isSuccess) == true })
+        #expect(try server.child.bytes(of: .peak) - before < 128 << 20)
+    }
+
+    @Test func nestingAllowsMoreDeletesOfKeysButNotOfRanges() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        defer { server.kill() }
+        func isAccepted(deletes count: Int, ofRanges: Bool) throws -> Bool {
+            let deletes = (0..<count).map { ["key": "\($0)/", "range_end": ofRanges ? "\($0)0" : ""] }
+                .map { ["request_delete_range": $0.mapValues(V3JSONClient.base64)] }
+            let inner = stride(from: 0, to: count, by: 64).map { ["request_txn": ["success": Array(deletes[$0...].prefix(64))]] }
+            return try V3JSONClient(port: server.port).call("kv/txn", ["success": inner]) != nil
+        }
+        #expect(try isAccepted(deletes: 256, ofRanges: true))
+        #expect(try !isAccepted(deletes: 257, ofRanges: true))
+        #expect(try isAccepted(deletes: 257, ofRanges: false))
+    }
+
     @Test(arguments: [false, true])
     func transactionWithHugeResponseIsRejected(writes: Bool) throws {
         let testDir = try TestDirectory()

@@ -142,7 +142,7 @@ final class ApplyWorker: @unchecked Sendable {
     static let maxInlineHashNodes = 1000
     /// A deletion of this size is left to the flush thread.
     static let largeDeletionLimit = RangeLimit(
-        keys: Failpoint.limit("ETCLITE_LARGE_DELETION_KEYS", otherwise: 10_000), bytes: 8 << 20)
+        keys: Failpoint.limit("ETCLITE_LARGE_DELETION_KEYS", otherwise: 10_000), bytes: CacheScale.scale(8 << 20))
     private static let maxQueuedBytes = 32 << 20
 
     func run() {

@@ -98,6 +98,8 @@ struct TxnRequest {
     init(_ message: ByteBuffer, settings: V3Settings) throws(V3Error) {
         var summary = Summary(operationsLeft: settings.maxTotalTxnOps)
         txn = try Self.read(message, maxTxnOps: settings.maxTxnOps, depth: 0, &summary)
+        // A small range is deleted in memory, so nesting must not allow more of them than two plain branches can have.
+        guard (summary.rangeDeletes + 1) / 2 <= settings.maxTxnOps else { throw .tooManyOperations }
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
         (writes, puts, keepsValues) = (summary.writes, summary.puts, summary.keepsValues)
@@ -108,6 +110,7 @@ struct TxnRequest {
     private struct Summary {
         var operationsLeft: Int
         var ranges = 0
+        var rangeDeletes = 0
         var serializable = 0
         var writes = false
         var puts = false
@@ -157,7 +160,9 @@ struct TxnRequest {
             return .put(request)
         case (3, let message)?:
             summary.writes = true
-            return .delete(try KVRequests.delete(message))
+            let request = try KVRequests.delete(message)
+            if request.range.end != .single { summary.rangeDeletes += 1 }
+            return .delete(request)
         case (4, let message)?: return .txn(try read(message, maxTxnOps: maxTxnOps, depth: depth + 1, &summary))
         default: throw .keyNotFound
         }

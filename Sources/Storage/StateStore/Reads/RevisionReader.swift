@@ -128,7 +128,7 @@ extension RevisionReader {
 
     package func prefetch(_ path: TreePath) throws(StorageError) {
         _ = try begin(reaching: 0)
-        _ = try reader.node(at: path)
+        try reader.prefetchNode(at: path)
     }
 
     /// Loads the first keys of a range, without their long values.

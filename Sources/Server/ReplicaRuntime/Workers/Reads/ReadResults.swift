@@ -78,6 +78,7 @@ extension AppliedOutcome {
     var bytes: Int {
         switch self {
         case .event(let event): return event.previous?.value.count ?? 0
+        case .rejected(.compareFailed(let value?, _), _): return value.actual.count
         case .expired(let events): return events.reduce(0) { $0 + ($1.previous?.value.count ?? 0) }
         case .mvcc(let outcome, let events, _):
             let response = if case .success(.operation(let result)) = outcome { result.bytes } else { 0 }
