@@ -84,7 +84,7 @@ struct BackupTests {
         defer { server.child.send(SIGCONT) }
         let run = try Program.etcliteutl(
             "backup", "--endpoints", "127.0.0.1:\(server.port)", "--command-timeout", "1s", testDir("saved.db"))
-        #expect(run.termination == .exit(1) && run.text.contains("deadline exceeded"), "\(run.text)")
+        #expect(run.termination == .exit(2) && run.text.contains("deadline exceeded"), "\(run.text)")
         #expect(!Files.names(testDir.path).contains { $0.contains("saved.db") })
     }
 

@@ -20,7 +20,7 @@ struct ClientMemoryTests {
     func failedV2ComparesDoNotEachHoldTheStoredValue(condition: String) throws {
         try Program.skipUnlessMemoryIsMeasurable()
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: ["--memory-budget", "\(128 << 20)"])
+        let server = try Server(testDir("data"), flags: ["--memory-budget", "\(64 << 20)"])
         try #require(
             try server.client(timeoutSeconds: 120).putWithoutEcho("/k", String(repeating: "x", count: 4 << 20)).isSuccess)
         try server.stop()
