@@ -36,6 +36,8 @@ extension ReplicaMachine {
         for slot in allowed.indices where CommandCodec.hasTTL(allowed[slot]) {
             guard let clock else { return false }
             allowed[slot] = CommandCodec.stamped(allowed[slot], at: clock.time, ttlClockOffset: clock.ttlClockOffset)
+            // Keys with one expiration are removed by one entry, which holds all their values in memory.
+            self.clock?.time = Int64(clamping: Int128(clock.time) + 1)
         }
         guard let first = step(.proposed(changes), .proposals(allowed), into: &effects) else { return false }
         if isLocal { forwards.recordAppended(payloads, at: first, term: core.term) }

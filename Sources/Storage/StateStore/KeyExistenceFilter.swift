@@ -29,6 +29,7 @@ package struct KeyExistenceFilter {
     private static let missesPerLoad = 16
     /// One load takes about 0.1 ms.
     private static let keysPerLoad = 256
+    static let bytesPerLoad = 1 << 20
     private static let loadsPerReadAhead = 8
 
     /// - Parameters:
@@ -77,7 +78,8 @@ package struct KeyExistenceFilter {
 
     /// Records a database lookup that found nothing, and periodically loads more keys.
     ///
-    /// - Parameter read: Returns up to `count` stored keys after `last`, in storage order.
+    /// - Parameter read: Returns the next `count` stored keys after `last`, in storage order. It may stop once they have
+    ///   `bytesPerLoad` in all.
     package mutating func recordMiss(
         _ read: (_ last: [UInt8], _ count: Int) throws(StorageError) -> [[UInt8]]
     ) throws(StorageError) {
@@ -86,7 +88,8 @@ package struct KeyExistenceFilter {
         guard misses % Self.missesPerLoad == 1 else { return }
         loads += 1
         let keys = try read(last, Self.keysPerLoad)
-        phase = keys.count < Self.keysPerLoad ? .complete : .loading(upTo: keys.last ?? last)
+        let isLast = keys.count < Self.keysPerLoad && keys.reduce(0) { $0 + $1.count } < Self.bytesPerLoad
+        phase = isLast ? .complete : .loading(upTo: keys.last ?? last)
         for key in keys { insert(key) }
     }
 }

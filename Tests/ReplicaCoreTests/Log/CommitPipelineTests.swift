@@ -117,6 +117,20 @@ struct CommitPipelineTests {
         #expect(CommandCodec.decode(try #require(host.applied.last).payload)?.expiration == host.systemTime + 3)
     }
 
+    @Test func ttlsOfOneBatchEndOneAfterAnother() {
+        let replica = host.makeReplica(voters: 1)
+        replica.start {}
+        completePersists(replica)
+        replica.context.clock.lead(in: replica.node.term)
+        var command = Command(.set, "/k")
+        command.ttl = 10
+        for _ in 1...3 { _ = replica.writes.propose(command, client: []) { _ in } }
+        while !host.endOfTick.isEmpty { host.endOfTick.removeFirst()() }
+        completePersists(replica)
+        let expirations = host.applied.compactMap { CommandCodec.decode($0.payload)?.expiration }
+        #expect(expirations.map { $0 - host.systemTime } == [10, 11, 12])
+    }
+
     @Test("A replica is freed after it has stopped")
     func stoppedReplicaIsFreed() {
         weak var context: ReplicaContext?

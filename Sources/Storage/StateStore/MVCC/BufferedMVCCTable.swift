@@ -123,7 +123,7 @@ package final class BufferedMVCCTable: MVCCTable {
             return cached.state.map { tombstones.hide($0, writtenBy: cached.change) } == true ? nil : cached
         }
         try existenceFilter.recordMiss { last, count throws(StorageError) in
-            try rows.keys(after: last, count: count)
+            try rows.keys(after: last, count: count, maxBytes: KeyExistenceFilter.bytesPerLoad)
         }
         return nil
     }

@@ -80,13 +80,18 @@ final class MVCCReader {
             change: row.integer(first))
     }
 
-    /// Up to `count` live keys after `key`, in order.
-    func keys(after key: [UInt8], count: Int) throws(StorageError) -> [[UInt8]] {
+    /// Up to `count` live keys after `key`, in order. The key with which they reach `maxBytes` is the last.
+    func keys(after key: [UInt8], count: Int, maxBytes: Int) throws(StorageError) -> [[UInt8]] {
         try selectKeysAfter.bind(1, blob: key)
         try selectKeysAfter.bind(2, Int64(count))
         defer { selectKeysAfter.reset() }
         var keys: [[UInt8]] = []
-        while try selectKeysAfter.step() { keys.append(selectKeysAfter.bytes(0)) }
+        var bytes = 0
+        while bytes < maxBytes, try selectKeysAfter.step() {
+            let next = selectKeysAfter.bytes(0)
+            bytes += next.count
+            keys.append(next)
+        }
         return keys
     }
 

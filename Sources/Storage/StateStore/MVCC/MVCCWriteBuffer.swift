@@ -115,7 +115,8 @@ struct MVCCWriteBuffer: Sendable {
     }
 
     mutating func append(_ tombstone: RangeTombstone) {
-        bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count
+        let bounds = tombstone.deletion.range
+        bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count + bounds.start.count + (bounds.upperBound?.count ?? 0)
         share()
         tombstones.append(tombstone)
     }

@@ -51,7 +51,7 @@ struct Recording: Sendable {
 
     mutating func add(_ path: TreePath, before: TreeNode?, after: TreeNode?) {
         nodes.append(.node(path, keysIndex: keysIndex, before: before, after: after))
-        bytes += 100 + (before?.value.count ?? 0)
+        bytes += 100 + (before?.value.count ?? 0) + (after == nil ? path.bytes.count : 0)
     }
 
     mutating func addStoredSubtree(removal: Int) { nodes.append(.storedSubtree(removal: removal, keysIndex: keysIndex)) }

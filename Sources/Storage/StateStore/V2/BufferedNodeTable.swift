@@ -96,15 +96,15 @@ package final class BufferedNodeTable: NodeTable {
 
     private func isLarge(_ path: TreePath, _ maxNodes: Int) throws(StorageError) -> Bool {
         var (count, bytes) = (0, 0)
-        try visitSubtree(path) { _, node in
+        try visitSubtree(path) { child, node in
             count += 1
-            bytes += node.value.count
+            bytes += child.bytes.count + node.value.count
             return count <= maxNodes && bytes <= Self.maxSmallSubtreeBytes
         }
         return count > maxNodes || bytes > Self.maxSmallSubtreeBytes
     }
 
-    /// The values of a small subtree stay in memory until the history has them.
+    /// The paths and values of a small subtree stay in memory until the history has them.
     private static let maxSmallSubtreeBytes = 4 << 20
 
     private func recordRemoval(of node: TreeNode, at path: TreePath) {
@@ -248,7 +248,7 @@ package final class BufferedNodeTable: NodeTable {
         var bytes = 0
         for (path, expiration) in try due(at: end) {
             try visitSubtree(path) { child, node in
-                bytes += 256 + node.value.count
+                bytes += 256 + child.bytes.count + node.value.count
                 return bytes <= Self.maxSmallSubtreeBytes && (node.isDirectory || child != path)
             }
             if bytes > Self.maxSmallSubtreeBytes { return expiration }
