@@ -18,6 +18,8 @@ package enum MarkerFile: String, CaseIterable {
 
     /// Creates the marker durably.
     package func create(in directory: DataDirectory) throws(StorageError) {
+        // On a simulated disk, `createPrivateFile` leaves the creation to SQLite.
+        _ = FileSystem.simulated?.overwrite(path(in: directory), [])
         if !exists(in: directory) { try FileOperations.createPrivateFile(path(in: directory)) }
         for name in [path(in: directory), directory.member] { try FileOperations.synchronize(name) }
     }
