@@ -31,6 +31,17 @@ struct RemovedFileTests {
         #expect(try before.count == 5 && write("again", to: server).count == 5)
     }
 
+    /// `kubeadm reset` empties the directory before the member has stopped, and `kubeadm join` needs it empty.
+    @Test func emptiedDataDirectoryStaysEmpty() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": "tree.write.begin:1000ms"])
+        #expect(try write("unflushed", to: server).count == 5)
+        try FileManager.default.moveItem(atPath: server.directory + "/member", toPath: testDir("removed"))
+        server.child.send(SIGTERM)
+        #expect(server.child.wait(seconds: 120) != nil)
+        #expect(Files.names(server.directory) == [])
+    }
+
     @Test("A log WAL that is lost after a crash fails the check and the start", arguments: ["rm *-wal *-shm", ": > log.db-wal"])
     func lostLogWALFailsCheckAndStart(command: String) throws {
         let testDir = try TestDirectory()

@@ -82,9 +82,10 @@ struct BaseMaker {
             archivePath = free >= 2 * StateCopy.freeBytesNeeded(toCopy: bytes) ? transferPath : remotePath ?? transferPath
         }
         let path = purpose == .history ? historyPath : archivePath
+        let isRemote = path == remotePath
         let job = ArchiverJob(.base, on: host) {
             [freeze = host.freeze, stateDatabase, identity, lock] (cancellation) throws(StorageError) in
-            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path))
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path), withParents: isRemote)
             try FileOperations.remove(path)
             let frozen = bytes > Self.maxCompactedBytes ? freeze(cancellation) : nil
             try PreparedCopy(

@@ -164,7 +164,7 @@ struct Delivery: Sendable {
             _ = try openSource(cancellation)
             let (copy, partial) = (staging + "/" + archived.name, partialPath(in: staging))
             defer { for path in [copy, partial] { try? FileOperations.remove(path) } }
-            try FileOperations.makeDurableDirectory(staging)
+            try FileOperations.makeDurableDirectory(staging, withParents: false)
             try Zstd.compress(item.path, to: partial, cancellation)
             // The command of a killed server may still be running, and must not find half a file.
             try FileOperations.rename(partial, to: copy)

@@ -148,7 +148,7 @@ final class Shipper {
     /// Without the progress, the next process archives some files again, and takes those that are gone by then for a gap.
     private func store() {
         do throws(StorageError) {
-            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath))
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath), withParents: false)
             try progress.store(at: progressPath, key: progressKey)
             isStored = true
         } catch {

@@ -138,7 +138,7 @@ package final class HistoryWriter: @unchecked Sendable {
             }
         }
         closeConnection()
-        try FileOperations.makeDurableDirectory(directory)
+        try FileOperations.makeDurableDirectory(directory, withParents: false)
         let file = newFile(first: start.index + 1)
         let path = directory + "/" + file.name
         do throws(StorageError) {

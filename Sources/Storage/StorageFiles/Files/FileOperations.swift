@@ -293,11 +293,14 @@ package enum FileOperations {
     }
 
     /// Creates a directory and its missing parents with mode 0700, so that they survive a power loss.
-    package static func makeDurableDirectory(_ path: String) throws(StorageError) {
+    ///
+    /// - Parameter withParents: False within the data directory of a running member, which must stay empty if it was emptied, as by
+    ///   `kubeadm reset`.
+    package static func makeDurableDirectory(_ path: String, withParents: Bool = true) throws(StorageError) {
         if isDirectory(path) { return }
         if let files = FileSystem.simulated { return files.makeDirectory(path) }
         let parent = directoryOf(path)
-        if kind(parent) == nil { try makeDurableDirectory(parent) }
+        if withParents, kind(parent) == nil { try makeDurableDirectory(parent) }
         if mkdir(path, 0o700) != 0 {
             let code = errno
             guard isDirectory(path) else { throw makeError("cannot create the directory \(path)", code) }
