@@ -6,7 +6,9 @@ export ETCDCTL_ENDPOINTS=http://127.0.0.1:2379 ETCDCTL_COMMAND_TIMEOUT=60s ETCDC
 export TMPDIR=/var/tmp no_proxy=127.0.0.1 LC_ALL=C
 
 kill_jobs() {
-    { jobs -p | xargs -r kill -KILL || true; wait; } 2>/dev/null
+    local job
+    # The shell's own `kill`, because a minimal system has no other.
+    { for job in $(jobs -p); do kill -KILL "$job" || true; done; wait; } 2>/dev/null
 }
 trap kill_jobs EXIT
 
