@@ -34,10 +34,12 @@ struct RemovedFileTests {
     /// `kubeadm reset` empties the directory before the member has stopped, and `kubeadm join` needs it empty.
     @Test func emptiedDataDirectoryStaysEmpty() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": "tree.write.begin:1000ms"])
+        let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": "tree.write.begin:3000ms"])
         #expect(try write("unflushed", to: server).count == 5)
-        try FileManager.default.moveItem(atPath: server.directory + "/member", toPath: testDir("removed"))
         server.child.send(SIGTERM)
+        // Lets the last flush begin.
+        Thread.sleep(forTimeInterval: 1)
+        try FileManager.default.moveItem(atPath: server.directory + "/member", toPath: testDir("removed"))
         #expect(server.child.wait(seconds: 120) != nil)
         #expect(Files.names(server.directory) == [])
     }
