@@ -90,7 +90,7 @@ final class SimulatedFiles: ReplicaFiles {
         let copy = try PreparedCopy(
             .snapshot(log: directory.log), of: directory.stateDatabase, frozen: frozen,
             identity: Identity(member: loop.host.id, cluster: World.cluster, origin: ""), at: path)
-        if frozen != nil {
+        if frozen != nil, !Leftovers.hasPages(directory.stateDatabase) {
             loop.world.count("snapshots streamed")
             let source = try copy.open()
             do { return (try source.read(0, Int(source.size)), copy.manifest) } catch {
