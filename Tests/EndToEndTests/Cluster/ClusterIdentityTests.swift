@@ -44,7 +44,7 @@ struct ClusterIdentityTests {
                 }
                 #expect(try member.client().request("GET", "/v2/members").text.components(separatedBy: "\"id\"").count == 4)
             }
-            #expect(try cluster.stopAndFindViolations() == [])
+            try cluster.stopAndExpectNoViolations()
         }
     }
 
@@ -69,6 +69,6 @@ struct ClusterIdentityTests {
         network.redirect(others[0].name, to: others[0].listenPeerPort)
         network.redirect(others[1].name, to: others[1].listenPeerPort)
         #expect(try others[0].client().put("/after", "1").isSuccess)
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 }

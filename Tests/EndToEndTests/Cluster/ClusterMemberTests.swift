@@ -123,7 +123,7 @@ struct ClusterMemberTests {
             #expect(try #require(cluster.running.first).client().put("/without/\(member.name)", "1").isSuccess)
             try member.start()
         }
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test(
@@ -150,7 +150,7 @@ struct ClusterMemberTests {
         let d = try cluster.add("d", by: a)
         try d.start()
         #expect(try d.client().put("/by/d", "1").isSuccess)
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     private func changePeerURL(_ member: LocalCluster.Member, by other: LocalCluster.Member) throws {
@@ -174,7 +174,7 @@ struct ClusterMemberTests {
         #expect(try a.client().put("/moved", "1").isSuccess)
         #expect(try c.client().get("/moved", "quorum=true").decodeBody().node?.value == "1")
         try cluster["b"].start()
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test("A member accepts a leader that was added while it was down")
@@ -197,7 +197,7 @@ struct ClusterMemberTests {
         try b.start()
         #expect(try b.client().put("/found", "1").isSuccess)
         #expect(try c.client().get("/found", "quorum=true").decodeBody().node?.value == "1")
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test("A member finds a peer that moved while it was down, even if no other member is running")
@@ -212,6 +212,6 @@ struct ClusterMemberTests {
         try b.start()
         #expect(try b.client().put("/found", "1").isSuccess)
         try a.start()
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 }

@@ -78,7 +78,7 @@ struct ClusterPartitionTests {
         let hasCaughtUp = try eventually(within: 20) { try leader.client().get("/value").decodeBody().node?.value == "new" }
         #expect(hasCaughtUp)
         #expect(try leader.client().put("/value", "newer").isSuccess)
-        #expect(try fixture.cluster.stopAndFindViolations() == [])
+        try fixture.cluster.stopAndExpectNoViolations()
     }
 
     @Test("Writes that wait during a total partition complete when it heals")
@@ -95,7 +95,7 @@ struct ClusterPartitionTests {
         for (context, response) in try requests.awaitResponses(within: 40) {
             #expect(response.isSuccess, "\(context): \(response.text)")
         }
-        #expect(try fixture.cluster.stopAndFindViolations() == [])
+        try fixture.cluster.stopAndExpectNoViolations()
     }
 
     enum LinkFault: String, CaseIterable, Sendable {
@@ -133,6 +133,6 @@ struct ClusterPartitionTests {
         network.heal()
         fixture.expectProgress("afterwards")
         try load.stop()
-        #expect(try fixture.cluster.stopAndFindViolations(fixture.ledger) == [])
+        try fixture.cluster.stopAndExpectNoViolations(fixture.ledger)
     }
 }

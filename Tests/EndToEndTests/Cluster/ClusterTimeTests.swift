@@ -34,7 +34,7 @@ struct ClusterTimeTests {
         #expect((500...595).contains(remaining), "\(remaining)")
         try leader.start()
         #expect(try eventually { try leader.client().get("/short").status == 404 })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test("TTLs are unaffected when one member's wall clock is stepped by an hour", arguments: [3600, -3600])
@@ -84,7 +84,7 @@ struct ClusterTimeTests {
         #expect(try others[0].client().put("/brief", "1", ["ttl": "1"]).isSuccess)
         // A local read could miss the key because it has not arrived yet. It would then expire while the members stop.
         #expect(try eventually(within: 15) { try skewed.client().get("/brief", "quorum=true").status == 404 })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     private func makeLeader(_ target: LocalCluster.Member, of cluster: LocalCluster) throws {

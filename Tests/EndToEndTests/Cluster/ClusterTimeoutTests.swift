@@ -55,7 +55,7 @@ struct ClusterTimeoutTests {
 
         network.heal()
         #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test("If the leader changes soon after a request that reaches neither leader, the cause is a previous leader failure")
@@ -85,6 +85,6 @@ struct ClusterTimeoutTests {
 
         network.heal()
         #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 }

@@ -41,7 +41,7 @@ struct ForceNewClusterTests {
         let id = try survivor.id()
         #expect(eventually { survivor.log.contains("forcing restart of member \(id) in cluster ") })
         #expect(try Self.memberIDs(survivor.client()) == [id])
-        #expect(try ledger.violations(on: survivor) == [])
+        try ledger.expectNoViolations(on: survivor)
         #expect(try survivor.client().put("/alone", "1").isSuccess)
         let backup = try Program.etcliteutl("backup", survivor.directory, testDir("alone.db"))
         #expect(backup.succeeded && !backup.text.contains(warning))
@@ -103,7 +103,7 @@ struct ForceNewClusterTests {
         try survivor.start()
         #expect(survivor.log.contains("forcing restart") == !isLogged)
         #expect(try Self.memberIDs(survivor.client()) == [try survivor.id()])
-        #expect(try ledger.violations(on: survivor) == [])
+        try ledger.expectNoViolations(on: survivor)
         #expect(try survivor.client().put("/after", "1").isSuccess)
     }
 

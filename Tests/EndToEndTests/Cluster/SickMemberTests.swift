@@ -80,7 +80,7 @@ struct SickMemberTests {
         try sick.awaitLog("this member has recovered", within: 60)
         #expect(try eventually { try client.range("m/").states.count == 1 }, "the failed call has left its key")
         #expect(try status("/readyz", of: sick.port) == 200 && sick.client().put("/after", "1").isSuccess)
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test func frozenLeaderThatTheQuorumNeedsKeepsServingReadsAndKeepAlives() throws {
@@ -161,7 +161,7 @@ struct SickMemberTests {
         try slow.start()
         let read = try V3JSONClient(port: slow.port).call("kv/range", ["key": V3JSONClient.base64("/5"), "serializable": true])
         #expect(read?["kvs"] != nil)
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test func slowDisksEverywhereTurnNobodyAwayAndStillElect() throws {

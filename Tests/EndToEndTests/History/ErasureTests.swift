@@ -214,7 +214,7 @@ struct ErasureTests {
         try absent.awaitLog("forgot the history", within: 60)
         #expect(absent.log.contains("applied incoming snapshot"), "\(absent.log)")
         #expect(try files(absent.directory) == [])
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     static let failpoints = [

@@ -66,7 +66,7 @@ struct SandboxTests {
         try expectValue(on: member)
         try member.awaitLog("healed")
         #expect(try eventually { try member.client().request("GET", "/etclite/backup").status == 200 })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test func membersUseWALDirectoriesAndAnArchive() throws {
@@ -76,7 +76,7 @@ struct SandboxTests {
         try #require(eventually { try cluster.leader().client().put("/key", Corruption.value).isSuccess })
         #expect(
             try eventually(within: 60) { try Program.etcliteutl("get", testDir("archive"), "/key").text.contains("precious") })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test(.enabled(if: Program.isEtcd34("etcd"), "needs etcd 3.4"))
@@ -95,6 +95,6 @@ struct SandboxTests {
         }
         try cluster.start()
         for member in cluster.members { try expectValue(on: member) }
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 }

@@ -50,7 +50,7 @@ struct BackupTests {
             let restore = try Program.etcliteutl("restore", testDir(file), "--data-dir", testDir(file + ".etcd"))
             #expect(restore.succeeded, "\(restore.text)")
             let restored = try Server(testDir(file + ".etcd"))
-            #expect(try before.violations(on: restored) == [])
+            try before.expectNoViolations(on: restored)
             let response = try restored.client().put("/new", "1")
             #expect(response.index > before.highestIndex)
             #expect(response.headers["x-etcd-cluster-id"] != cluster)

@@ -108,7 +108,7 @@ struct FailpointTests {
         #expect(!Files.names(directory + "/member/transfer").isEmpty)
         try server.restart()
         #expect(Files.names(directory + "/member/transfer").isEmpty)
-        #expect(try ledger.violations(on: server).isEmpty)
+        try ledger.expectNoViolations(on: server)
     }
 
     @Test(

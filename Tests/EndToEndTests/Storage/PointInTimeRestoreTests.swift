@@ -68,7 +68,7 @@ struct PointInTimeRestoreTests {
         #expect(try client.call("maintenance/hashkv", ["revision": "5"]) != nil)
         #expect(try client.call("kv/compaction", ["revision": "500"]) != nil)
         #expect(try client.range("/", at: 1_000_000_007).states.map(\.value) == ["7"])
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test func replayWithoutStateDatabaseServesTheLastWrite() throws {

@@ -269,7 +269,7 @@ final class LocalCluster {
         return violations
     }
 
-    func stopAndExpectNoViolations(_ ledger: Ledger, sourceLocation: SourceLocation = #_sourceLocation) throws {
+    func stopAndExpectNoViolations(_ ledger: Ledger? = nil, sourceLocation: SourceLocation = #_sourceLocation) throws {
         let violations = try stopAndFindViolations(ledger)
         #expect(violations == [], sourceLocation: sourceLocation)
     }

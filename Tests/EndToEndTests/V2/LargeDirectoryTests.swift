@@ -63,7 +63,7 @@ struct LargeDirectoryTests {
         // An abandoned listing may start only now, and its file has a name for a moment before it is unlinked.
         #expect(eventually { Files.names(leader.directory + "/member/transfer").isEmpty })
         #expect(try leader.client().get("/big/k0").headers["x-raft-term"] == term)
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test("Thousands of keys expire together on all members while writes continue, without an election")
@@ -88,6 +88,6 @@ struct LargeDirectoryTests {
             let event = try member.client().get("/big/k\(keys - 1)", "wait=true&waitIndex=\(keys / 2 + 8)")
             #expect(event.status == 200)
         }
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 }

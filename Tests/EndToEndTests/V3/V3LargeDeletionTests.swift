@@ -249,7 +249,7 @@ struct V3LargeDeletionTests {
         #expect(try reader.range("/k/").states.map(\.key) == Array(keys.prefix(30)))
         #expect(try reader.range("/k/", at: filled + 10).states.map(\.key) == Array(keys.prefix(9)))
         #expect(try eventually(within: 60) { try reader.put("/last", "2") != nil })
-        #expect(try cluster.stopAndFindViolations() == [])
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test("After a crash in the middle of its flush, the deletion is applied again as a whole")
