@@ -246,6 +246,10 @@ final class LocalCluster {
         var violations: [String] = []
         for member in running {
             do {
+                // A member returns to service a few ticks after its fault has ended. One that does not fails the next read.
+                _ = try eventually {
+                    try ledger == nil || !member.client().get("/", "quorum=true").text.contains("out of service")
+                }
                 let found = try ledger?.violations(on: member) ?? []
                 violations += found.prefix(3).map { "\(member.name): \($0)" }
             } catch {
