@@ -11,7 +11,7 @@ struct LiveHistoryClusterTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(
             ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20", "--strict-reconfig-check=false"])
-        for member in cluster.members { member.environment = LogRetention.environment }
+        for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "200"] }
         try cluster.start()
         let leader = try cluster.leader()
         try put("/k", "1", at: leader)
