@@ -55,7 +55,10 @@ func startProcess(name string, arguments ...string) *process {
 }
 
 func launch(name string, command *exec.Cmd) *process {
-	messages := must(os.CreateTemp(current.Directory, "log"))
+	return launchWithLog(name, command, must(os.CreateTemp(current.Directory, "log")))
+}
+
+func launchWithLog(name string, command *exec.Cmd, messages *os.File) *process {
 	command.Stdout, command.Stderr, command.SysProcAttr = messages, messages, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(0, command.Start())
 	p := &process{Process: command.Process}

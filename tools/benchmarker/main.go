@@ -1,4 +1,4 @@
-// The program behind tools/benchmark. docs/benchmarks.md describes the method.
+// The program behind tools/benchmark and tools/bad-days. docs/benchmarks.md and docs/bad-days.md describe the methods.
 //
 // Each run of a group against one server is a child process. Workloads can therefore exit at the first wrong answer: the
 // parent removes their servers and files, records the failure, and continues.
@@ -46,10 +46,16 @@ var current job
 
 func main() {
 	log.SetFlags(0)
-	flag.Parse()
-	check(flag.NArg() == 0 && *rounds > 0 && *scale > 0 && *duration > 0, "invalid arguments; see --help")
 	if text := os.Getenv(jobVariable); text != "" {
 		must(0, json.Unmarshal([]byte(text), &current))
+	}
+	if len(os.Args) > 1 && os.Args[1] == "bad-days" {
+		compareBadDays(os.Args[2:])
+		return
+	}
+	flag.Parse()
+	check(flag.NArg() == 0 && *rounds > 0 && *scale > 0 && *duration > 0, "invalid arguments; see --help")
+	if current.Group != "" {
 		runJob()
 		return
 	}
@@ -113,14 +119,18 @@ func runChild(interrupt context.Context, g group, server string, limitsWrites bo
 		}
 		defer os.Remove(next.Cgroup)
 	}
-	timeout := time.Duration(math.Max(1, *scale)*float64(8*time.Minute)) + 40**duration
+	return next.run(interrupt, time.Duration(math.Max(1, *scale)*float64(8*time.Minute))+40**duration, os.Stderr, 0)
+}
+
+// run does the job in a child process. `namespaces` has the CLONE_NEW flags of those that the child gets for itself.
+func (j job) run(interrupt context.Context, timeout time.Duration, stderr io.Writer, namespaces uintptr) (measured figures, err error) {
 	deadline, cancel := context.WithTimeout(interrupt, timeout)
 	defer cancel()
 	var messages bytes.Buffer
 	child := exec.CommandContext(deadline, "/proc/self/exe", os.Args[1:]...)
-	child.Env = append(os.Environ(), jobVariable+"="+string(must(json.Marshal(next))))
-	child.Stderr = io.MultiWriter(os.Stderr, &messages)
-	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	child.Env = append(os.Environ(), jobVariable+"="+string(must(json.Marshal(j))))
+	child.Stderr = io.MultiWriter(stderr, &messages)
+	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Unshareflags: namespaces}
 	text, err := child.Output()
 	if child.Process != nil {
 		killGroup(child.Process.Pid)

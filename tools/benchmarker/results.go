@@ -40,16 +40,21 @@ func describeSetup() setup {
 		megabytes("/proc/meminfo", "MemTotal")/1000, fileSystem())
 	s := setup{
 		Version: field(version, "etclite Version"), Commit: field(version, "Git SHA"),
-		EtcdVersion: field(output(*etcdFile, "--version"), "etcd Version"), Machine: machine, Data: *dataDirectory,
+		EtcdVersion: etcdVersion(), Machine: machine, Data: *dataDirectory,
 		ExecutableHash: fmt.Sprintf("%x", sha256.Sum256(must(os.ReadFile(program("etclite"))))), Scale: *scale, Duration: *duration,
 	}
-	check(strings.HasPrefix(s.EtcdVersion, "3.5."), "%s is etcd %s; pass an etcd 3.5 with --etcd", *etcdFile, s.EtcdVersion)
 	if cgroup, err := createLimitedCgroup(); err != nil {
 		log.Printf("the disk will not be limited: %v", err)
 	} else {
 		s.LimitsWrites = must(true, os.Remove(cgroup))
 	}
 	return s
+}
+
+func etcdVersion() string {
+	version := field(output(*etcdFile, "--version"), "etcd Version")
+	check(strings.HasPrefix(version, "3.5."), "%s is etcd %s; pass an etcd 3.5 with --etcd", *etcdFile, version)
+	return version
 }
 
 // field returns the value in the line "name: value".

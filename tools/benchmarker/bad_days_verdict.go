@@ -1,0 +1,159 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// A measure is a kind of figure, of which less is better. docs/bad-days.md gives the reasons for the margins.
+type measure struct {
+	name   string
+	margin float64
+}
+
+const relativeMargin = 0.25
+
+var (
+	clientMeasures   = []measure{{"errors", 4}, {"put-wait", 3}, {"read-wait", 3}, {"watch-wait", 3}, {"lost-lease", 0}}
+	electionsMeasure = measure{"elections", 1}
+)
+
+// The sides of the comparison.
+const ourSide, theirSide = 0, 1
+
+// An outcome holds the runs of one row.
+type outcome struct {
+	badDay
+	runs [2][]figures
+	// Runs that gave no figures. They stay in the report even if a repetition succeeds.
+	failures  []string
+	isDecided bool
+}
+
+func (o *outcome) sample(side int, figure string) (s sample) {
+	for _, run := range o.runs[side] {
+		s = append(s, run[figure])
+	}
+	return s
+}
+
+// isWorse tells whether the side's best run is clearly worse than the other side's worst.
+func (o *outcome) isWorse(side int, figure string, m measure) bool {
+	return len(o.runs[side]) > 0 && o.sample(side, figure).quantile(0) > o.sample(1-side, figure).quantile(1)*(1+relativeMargin)+m.margin
+}
+
+// losses returns the figures in which the side is worse. A further round can only remove some.
+func (o *outcome) losses(side int) (names []string) {
+	for _, c := range badDayClients {
+		for _, m := range clientMeasures {
+			if figure := c.name + " " + m.name; o.isWorse(side, figure, m) {
+				names = append(names, figure)
+			}
+		}
+	}
+	if o.isWorse(side, electionsMeasure.name, electionsMeasure) {
+		names = append(names, electionsMeasure.name)
+	}
+	return names
+}
+
+// buys returns what the row's loss in a figure buys, or nothing if it is not accepted.
+func (d badDay) buys(figure string) string {
+	for _, a := range d.accepted {
+		if regexp.MustCompile("^(" + a.figures + ")$").MatchString(figure) {
+			return a.buys
+		}
+	}
+	return ""
+}
+
+func (o *outcome) verdict() (text string, passes bool) {
+	if !o.isDecided {
+		return "undecided", false
+	}
+	for _, figure := range o.losses(ourSide) {
+		if o.buys(figure) == "" {
+			return "WORSE", false
+		}
+	}
+	if o.losses(ourSide) != nil {
+		return "worse, accepted", true
+	} else if o.losses(theirSide) != nil {
+		return "better", true
+	}
+	return "level", true
+}
+
+func (o *outcome) pair(figure string) string {
+	return o.sample(ourSide, figure).medianAndRange() + " / " + o.sample(theirSide, figure).medianAndRange()
+}
+
+// String returns the line for the console.
+func (o *outcome) String() string {
+	verdict, _ := o.verdict()
+	line := fmt.Sprintf("%-28s round %d: %s", o.name(), len(o.runs[ourSide]), verdict)
+	for _, figure := range o.losses(ourSide) {
+		line += fmt.Sprintf("; worse in %s %s", figure, o.pair(figure))
+	}
+	if count := len(o.losses(theirSide)); count > 0 {
+		line += fmt.Sprintf("; better figures: %d", count)
+	}
+	return line
+}
+
+func (o *outcome) cell(figure string, m measure) string {
+	if o.isWorse(ourSide, figure, m) {
+		return "**" + o.pair(figure) + "**"
+	} else if o.isWorse(theirSide, figure, m) {
+		return "*" + o.pair(figure) + "*"
+	}
+	return o.pair(figure)
+}
+
+func (o *outcome) clientTable() string {
+	table := "| Client |"
+	for _, m := range clientMeasures {
+		table += " " + m.name + " |"
+	}
+	table += "\n|---|" + strings.Repeat("--:|", len(clientMeasures))
+	for _, c := range badDayClients {
+		table += "\n| " + c.name + " |"
+		for _, m := range clientMeasures {
+			table += " " + o.cell(c.name+" "+m.name, m) + " |"
+		}
+	}
+	return table
+}
+
+// describeLosses returns one item for each reason.
+func (o *outcome) describeLosses() (items []string) {
+	reasons, lost := []string{}, map[string][]string{}
+	for _, figure := range o.losses(ourSide) {
+		reason := "Not accepted."
+		if buys := o.buys(figure); buys != "" {
+			reason = "What it buys: " + buys
+		}
+		if lost[reason] == nil {
+			reasons = append(reasons, reason)
+		}
+		lost[reason] = append(lost[reason], figure+" "+o.pair(figure))
+	}
+	for _, reason := range reasons {
+		items = append(items, fmt.Sprintf("`%s`: %s. %s", o.name(), strings.Join(lost[reason], "; "), reason))
+	}
+	return items
+}
+
+func badDaysMarkdown(heading string, outcomes []*outcome) string {
+	table, details := "| Row | etclite is | Worse figures | Better figures | Elections | Rounds |\n|---|---|--:|--:|--:|--:|\n", ""
+	var losses, failures []string
+	for _, o := range outcomes {
+		verdict, _ := o.verdict()
+		table += fmt.Sprintf("| [%s](#%s) | %s | %d | %d | %s | %d |\n", o.name(), strings.ReplaceAll(o.name(), ".", ""), verdict,
+			len(o.losses(ourSide)), len(o.losses(theirSide)), o.cell(electionsMeasure.name, electionsMeasure), len(o.runs[ourSide]))
+		details += fmt.Sprintf("### %s\n\n%s\n\n", o.name(), o.clientTable())
+		losses, failures = append(losses, o.describeLosses()...), append(failures, o.failures...)
+	}
+	return fmt.Sprintf("\n%s\n\n%s\n", heading, table) + section("Where etclite loses", losses) + section("Failed runs", failures) + details
+}
