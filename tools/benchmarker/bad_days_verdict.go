@@ -89,15 +89,22 @@ func (o *outcome) pair(figure string) string {
 	return o.sample(ourSide, figure).medianAndRange() + " / " + o.sample(theirSide, figure).medianAndRange()
 }
 
-// String returns the line for the console.
+// String returns the verdict for the console, with a line for each client that fares worse with us.
 func (o *outcome) String() string {
 	verdict, _ := o.verdict()
 	line := fmt.Sprintf("%-28s round %d: %s", o.name(), len(o.runs[ourSide]), verdict)
-	for _, figure := range o.losses(ourSide) {
-		line += fmt.Sprintf("; worse in %s %s", figure, o.pair(figure))
-	}
 	if count := len(o.losses(theirSide)); count > 0 {
 		line += fmt.Sprintf("; better figures: %d", count)
+	}
+	previous := ""
+	for _, figure := range o.losses(ourSide) {
+		client, name, _ := strings.Cut(figure, " ")
+		if client == previous {
+			line += fmt.Sprintf(", %s %s", name, o.pair(figure))
+		} else {
+			line += fmt.Sprintf("\n    worse: %s %s", figure, o.pair(figure))
+		}
+		previous = client
 	}
 	return line
 }
