@@ -128,7 +128,8 @@ let targets: [Target] = [
             "Codec", "History", logging, deque,
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
-    module("Net/Background", ["Fairness"] + nio),
+    .target(name: "CCrashReport", path: "Sources/Net/CCrashReport"),
+    module("Net/Background", ["CCrashReport", "Fairness"] + nio),
     module("Net/TLS", ["Background", "GoCompat"] + nio + nioTLS + certificates + crypto),
     module(
         "Net/HTTPTransport",
@@ -232,7 +233,9 @@ let targets: [Target] = [
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
         swiftSettings: settings),
-    program("etclite", ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart"] + indirect, path: "Sources/CLI/etclite"),
+    program(
+        "etclite", ["Server", "Ctl", "InspectCtl", "Utl", "ProcessStart", "CCrashReport", "Manual"] + indirect,
+        path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessStart"], path: "tools/simulator"),
     // One test target for each module or group of modules; EndToEndTests runs the built programs.
     .target(name: "TestSupport", dependencies: ["Raft", "MVCC"], path: "Tests/TestSupport", swiftSettings: settings),

@@ -37,7 +37,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         # Together they would exceed the time limit of a job.
-        step: [test, test-sqlite, test-benchmark, soak, fuzz, simulate]
+        step: [test, test-sqlite, test-power-cuts, test-benchmark, soak, fuzz, simulate]
     runs-on: ${{ matrix.runner }}
     container:
       image: swift:6.3-bookworm

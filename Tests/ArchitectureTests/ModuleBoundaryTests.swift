@@ -76,7 +76,7 @@ struct ModuleBoundaryTests {
         let dependencies = try Manifest().dependencies
         #expect(dependencies["Auth"] == ["MVCC", "Algorithms"])
         #expect(dependencies["Bcrypt"] == ["CCrypt", "Crypto"])
-        #expect(dependencies["Background"] == ["Fairness", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers"])
+        #expect(dependencies["Background"] == ["CCrashReport", "Fairness", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers"])
     }
 
     @Test("Only the storage modules import SQLite")

@@ -1,7 +1,9 @@
+import CCrashReport
 import Ctl
 import FoundationEssentials
 import Glibc
 import InspectCtl
+import Manual
 import ProcessStart
 import Server
 import Utl
@@ -11,6 +13,7 @@ import Utl
 enum Main {
     static func main() async {
         StandardDescriptors.open()
+        etclite_install_crash_report("\(BuildVersion.etclite), commit \(BuildVersion.commit)")
         // An ignored SIGCHLD is inherited, and makes the kernel discard the exit status of every child.
         signal(SIGCHLD, SIG_DFL)
         guard let arguments = ProcessArguments.all else {

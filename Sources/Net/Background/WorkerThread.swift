@@ -1,3 +1,4 @@
+import CCrashReport
 import Glibc
 
 /// A dedicated thread for blocking work: an fsync must block neither an event loop nor a thread of the Swift concurrency pool.
@@ -35,6 +36,7 @@ package final class WorkerThread: Sendable {
         let body = Unmanaged.passRetained(
             Body {
                 WorkerThread.nameCurrentThread(name)
+                WorkerThread.reportStackOverflows()
                 run()
             })
         var handle = pthread_t()
@@ -58,6 +60,9 @@ package final class WorkerThread: Sendable {
         fputs(String(name.prefix(15)), file)
         fclose(file)
     }
+
+    /// Lets the crash report cover an overflow of the calling thread's stack.
+    package static func reportStackOverflows() { etclite_add_signal_stack() }
 
     /// Lowers the calling thread's priority (per thread on Linux) below that of the loop and the log thread, which clients wait
     /// for. The difference is small, so that the thread does not starve on a busy host; eventually a client waits for it too.

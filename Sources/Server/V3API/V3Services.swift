@@ -88,7 +88,7 @@ package final class V3Services {
             .of(Etcdserverpb_DeleteRangeRequest.self, Etcdserverpb_DeleteRangeResponse.self), .throwing(kv.deleteRange))
         add("KV/Txn", ["kv/txn"], .v3KeysAsUser, .of(Etcdserverpb_TxnRequest.self, Etcdserverpb_TxnResponse.self), .unary(kv.txn))
         add(
-            "KV/Compact", ["kv/compaction"], .rootOf(.v3, .local),
+            "KV/Compact", ["kv/compaction"], .compaction,
             .of(Etcdserverpb_CompactionRequest.self, Etcdserverpb_CompactionResponse.self), .throwing(kv.compact))
         add(
             "KV/RangeStream", [], .v3KeysAsUser, .of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeStreamResponse.self),
@@ -113,7 +113,7 @@ package final class V3Services {
             "Lease/LeaseLeases", ["lease/leases", "kv/lease/leases"], .v3KeysAsUser, Etcdserverpb_LeaseLeasesResponse.self,
             lease.leases)
         add(
-            "Lease/LeaseKeepAlive", ["lease/keepalive"], .v3KeysAsUser,
+            "Lease/LeaseKeepAlive", ["lease/keepalive"], context.authorizer.policy.isLegacy ? .keys(.v3) : .v3KeysAsUser,
             .of(Etcdserverpb_LeaseKeepAliveRequest.self, Etcdserverpb_LeaseKeepAliveResponse.self),
             .stream { KeepAliveCall(context, $0, $1) })
     }

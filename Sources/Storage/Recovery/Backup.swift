@@ -88,6 +88,11 @@ extension UncommittedTail {
 
 /// A backup streamed from a running server. It is written to `PATH.partial`, verified, and then renamed.
 package final class IncomingBackup {
+    /// The note for a backup that its member has marked as possibly stale.
+    package static let staleNotice =
+        "the member could not confirm with a quorum that it is up to date, so this backup may lack acknowledged writes; "
+        + "keep the previous one, and back up a healthy member if there is one"
+
     private let path: String
     private let partial: String
     private let isReplacing: Bool

@@ -1,5 +1,4 @@
 import Auth
-import Bcrypt
 import EtcdFormats
 import MVCC
 import Raft
@@ -125,7 +124,7 @@ struct EtcdImport {
             let access = try systemKeys.access(v3: replay?.auth ?? V3AuthStore())
             new.set(access)
             let hasV2Keys = try !new.tree.table.children(of: .root).isEmpty
-            notices = Self.notices(about: access, hasV2Keys: hasV2Keys, hasV3Keys: new.revision > 1)
+            notices = StricterRules.notices(about: access, hasV2Keys: hasV2Keys, hasV3Keys: new.revision > 1)
             endHash = Self.hash(revision: new.revision, auth: access.v3)
             try new.finish(at: applied)
         }
@@ -212,23 +211,6 @@ struct EtcdImport {
                 "entry \(index) of etcd's WAL changes users or roles, and this member does not know whether it was committed: "
                     + "start the etcd cluster, stop it with SIGTERM, and import again")
         }
-    }
-
-    /// Returns a warning for each way in which a client that etcd admitted is rejected after the import.
-    private static func notices(about access: AuthStores, hasV2Keys: Bool, hasV3Keys: Bool) -> [String] {
-        var notices: [String] = []
-        if access.v2.isEnabled != access.v3.isEnabled, access.v2.isEnabled ? hasV3Keys : hasV2Keys {
-            let (on, off) = access.v2.isEnabled ? ("v2", "v3") : ("v3", "v2")
-            notices.append(
-                "only \(on) authentication is enabled, which closes the \(off) keys to all clients; "
-                    + "to keep them open as in etcd, start every member with --open-\(off)-keys")
-        }
-        let hashes = access.v2.users.map(\.password) + access.v3.users.compactMap(\.password)
-        if let cost = hashes.compactMap({ BcryptHash($0)?.cost }).max(), cost > BcryptHash.maxForeignCost {
-            notices.append(
-                "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)")
-        }
-        return notices
     }
 
     /// Summarizes the log of a data directory, without reading the keys.

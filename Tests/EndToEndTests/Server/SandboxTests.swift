@@ -6,7 +6,7 @@ import Testing
     "The sandbox of the systemd unit", .blocking,
     .enabled(if: Program.isInstalled("systemd-analyze") && Program.python.has("ctypes"), "needs systemd-analyze and Python"))
 struct SandboxTests {
-    private static let sandbox = [
+    static let sandbox = [
         Program.python.path, Repository.endToEndTests + "/Clients/sandbox.py",
         Repository.root + "/tools/packaging/etclite.service",
     ]
@@ -19,7 +19,7 @@ struct SandboxTests {
     }
 
     /// A launcher that runs `command` in place of the server.
-    private func launcher(_ command: [String]) -> [String] {
+    static func launcher(_ command: [String]) -> [String] {
         ["/bin/sh", "-c", "exec " + command.map { "'\($0)'" }.joined(separator: " ") + " \"$@\""]
     }
 
@@ -28,7 +28,7 @@ struct SandboxTests {
         try Files.copy(URL(fileURLWithPath: Program.server).resolvingSymlinksInPath().path, to: testDir("etclite"))
         chmod(testDir("etclite"), 0o755)
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: flags)
-        for member in cluster.members { member.launcher = launcher(Self.sandbox + [testDir("etclite")]) }
+        for member in cluster.members { member.launcher = Self.launcher(Self.sandbox + [testDir("etclite")]) }
         return cluster
     }
 
@@ -84,7 +84,7 @@ struct SandboxTests {
         let cluster = try makeCluster(flags: ["--enable-v2"])
         let sandboxed = cluster.members[0].launcher
         let user = geteuid() == 0 ? ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"] : []
-        for member in cluster.members { member.launcher = launcher(user + ["etcd"]) }
+        for member in cluster.members { member.launcher = Self.launcher(user + ["etcd"]) }
         try cluster.start()
         try #require(eventually { try cluster.leader().client().put("/key", Corruption.value).isSuccess })
         let leader = try cluster.leader()

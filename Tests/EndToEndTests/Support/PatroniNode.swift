@@ -27,7 +27,10 @@ final class PatroniNode {
     ///   - section: The configuration section that selects the API: `etcd` or `etcd3`.
     ///   - etcd: The YAML contents of that section.
     ///   - files: The certificates and keys that the section refers to. They are copied into the node's directory.
-    init(_ name: String, in testDir: TestDirectory, api section: String = "etcd", etcd: String, files: [String] = []) throws {
+    init(
+        _ name: String, in testDir: TestDirectory, api section: String = "etcd", etcd: String, files: [String] = [],
+        timeouts: String = "ttl: 20, retry_timeout: 3"
+    ) throws {
         self.name = name
         directory = testDir(name)
         (port, api) = (try Ports.free(), try Ports.free())
@@ -41,7 +44,7 @@ final class PatroniNode {
             \(section): \(etcd.replacing("{files}", with: directory))
             bootstrap:
               dcs:
-                {ttl: 20, loop_wait: 1, retry_timeout: 3, maximum_lag_on_failover: 1000000000,
+                {\(timeouts), loop_wait: 1, maximum_lag_on_failover: 1000000000,
                  postgresql: {parameters: {shared_buffers: 8MB, max_connections: 20}}}
               initdb: [{encoding: UTF8}, no-sync]
               pg_hba: ["host replication all 127.0.0.1/32 trust", "host all all 127.0.0.1/32 trust", "local all all trust"]

@@ -108,6 +108,7 @@ struct ConnectionOptions: ParsableArguments {
                     "\(request.url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
                 )
             }
+            if head.headers["X-Etclite-May-Be-Stale"] != nil { Output.note(IncomingBackup.staleNotice) }
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
             var received: UInt64 = 0
             for try await chunk in body {

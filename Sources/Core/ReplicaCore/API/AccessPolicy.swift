@@ -28,12 +28,14 @@ package enum AccessRule: Equatable, Sendable {
     case root(Consistency)
     /// That API's own root while its authentication is on (apply checks the entry against its users), else the other API's.
     case rootOf(API, Consistency)
+    /// The local `rootOf` v3; under the legacy rules also `v3KeysAsUser`.
+    case compaction
 
     package var isLinearizable: Bool {
         switch self {
         case .root(let consistency), .rootOf(_, let consistency): consistency == .linearizable
         case .v3Account: true
-        case .anyone, .clusterInfo, .keys, .v3KeysAsUser: false
+        case .anyone, .clusterInfo, .keys, .v3KeysAsUser, .compaction: false
         }
     }
 }
@@ -56,6 +58,9 @@ package struct AccessPolicy: Equatable, Sendable {
 
     /// The APIs whose keys stay open while only the other API has authentication on (`--open-v2-keys`, `--open-v3-keys`).
     package var openKeys: Set<API> = []
+    /// Whether the checks that etcd added in 3.4.42 and 3.5.28 are off (`--legacy-auth`). The flag is not replicated, so it lifts
+    /// no check that apply makes.
+    package var isLegacy = false
 
     package init() {}
 
@@ -67,6 +72,7 @@ package struct AccessPolicy: Equatable, Sendable {
         let isV3Root = isV3User && state.v3.isRoot(caller.v3)
         return switch rule {
         case .anyone: true
+        case .clusterInfo where isLegacy: true
         // etcd's v2 clients read the member list before they authenticate.
         case .clusterInfo(.v2): !state.v3.isEnabled || openKeys.contains(.v2) || isV2User || isV3User
         case .clusterInfo(.v3): !state.v3.isEnabled && openKeys.contains(.v3) || isV2User || isV3User
@@ -77,6 +83,7 @@ package struct AccessPolicy: Equatable, Sendable {
         case .root: isV2Root || isV3Root
         case .rootOf(.v2, _): state.v2.isEnabled ? isV2Root : isV3Root
         case .rootOf(.v3, _): state.v3.isEnabled ? isV3Root : isV2Root
+        case .compaction: allows(.rootOf(.v3, .local), caller, in: state) || isLegacy && allows(.v3KeysAsUser, caller, in: state)
         }
     }
 

@@ -52,16 +52,20 @@ package struct BackupCopy {
     package let source: CopySource
     /// The state hash of the backup, formatted for display.
     package let stateHash: String
+    /// Whether it may lack writes that were acknowledged before it was requested.
+    package let mayBeStale: Bool
     /// Whether another backup is waiting for this one to be released. Call it on the replica's event loop.
     package let hasWaiter: () -> Bool
     /// Closes `source` and admits the next backup. Call it once, on the replica's event loop.
     package let done: () -> Void
 
     package init(
-        source: CopySource, stateHash: String, hasWaiter: @escaping () -> Bool = { false }, done: @escaping () -> Void
+        source: CopySource, stateHash: String, mayBeStale: Bool = false, hasWaiter: @escaping () -> Bool = { false },
+        done: @escaping () -> Void
     ) {
         self.source = source
         self.stateHash = stateHash
+        self.mayBeStale = mayBeStale
         self.hasWaiter = hasWaiter
         self.done = done
     }

@@ -51,6 +51,7 @@ package enum ReplicaLogEvent: Sendable {
     /// A line from the archiver.
     case history(String, isWarning: Bool)
     case backupFailed(String)
+    case backupMayBeStale
     /// The start and the end of a flush that deletes so many keys that writes may be rejected meanwhile.
     case largeDeletionStarted(keys: Int)
     case largeDeletionFinished(keys: Int, nanoseconds: Int64)

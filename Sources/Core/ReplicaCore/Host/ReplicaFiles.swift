@@ -14,7 +14,8 @@ package protocol ReplicaFiles: AnyObject {
     /// Prepares a copy of the state database for a client.
     ///
     /// - Parameter number: Unique within this process.
-    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+    /// - Parameter mayBeStale: Such a copy does not reset the age of the last backup.
+    func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
     /// Prepares a copy of the state database for a member.
     func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable

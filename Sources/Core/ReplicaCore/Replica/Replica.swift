@@ -53,7 +53,7 @@ package final class Replica: ReplicaComponent {
         alarms = Alarms(context, membership, memberChanges)
         let forwarded = ForwardedWrites(context, proposals, accounts)
         writes = Writes(context, proposals, alarms, leases)
-        copies = StateCopies(context)
+        copies = StateCopies(context, reads: reads)
         snapshots = Snapshots(context, copies, pipeline)
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context)

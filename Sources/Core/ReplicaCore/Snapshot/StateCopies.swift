@@ -6,12 +6,18 @@ package final class StateCopies: ReplicaComponent {
     /// Receives the finished snapshots.
     weak var snapshots: Snapshots?
     private var scheduler = BackupScheduler()
+    private let reads: Reads
+    /// Whether the backup that is being prepared has no read index.
+    private var mayBeStale = false
 
     static var suspectFailure: Unavailable {
         .failed("this member is checking its state after a sign of corruption; back up another member, or try again later")
     }
 
-    init(_ context: ReplicaContext) { self.context = context }
+    init(_ context: ReplicaContext, reads: Reads) {
+        self.context = context
+        self.reads = reads
+    }
 
     package func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
         // The flush that a backup needs would never complete.
@@ -45,16 +51,30 @@ package final class StateCopies: ReplicaComponent {
         guard !disk.isStopping else { return }
         switch scheduler.next() {
         case .idle: break
-        case .flush: stateQueue.flushState()
+        case .flush: catchUpAndFlush()
         case .copy(let job): start(job)
         }
+    }
+
+    /// Tries ReadIndex first, and goes on without it: a backup matters most when the quorum is lost.
+    private func catchUpAndFlush() {
+        var isWaiting = true
+        let flush = { [weak self] (isCurrent: Bool) in
+            guard exchange(&isWaiting, with: false), let self, !disk.isStopping else { return }
+            mayBeStale = !isCurrent
+            work.perform { self.stateQueue.flushState() }
+        }
+        reads.waitForReadIndex { flush($0 == nil) }
+        // Long enough for an election. By the request timeout, a client's own deadline may have passed.
+        let maxWait = 2 * Int64(clamping: context.configuration.electionMilliseconds) * 1_000_000
+        if isWaiting { timers.schedule(after: maxWait) { flush(false) } }
     }
 
     private func start(_ job: BackupScheduler.Job) {
         let start = timers.monotonic
         switch job.purpose {
         case .backup:
-            job.cancellation.running = files.makeBackup(number: job.number) { [self] result in
+            job.cancellation.running = files.makeBackup(number: job.number, mayBeStale: mayBeStale) { [self] result in
                 finish(since: start) { finishBackup(job, result) }
             }
         case .snapshot(let member):
@@ -86,7 +106,10 @@ package final class StateCopies: ReplicaComponent {
                 work.perform { startNext() }
             }
             let hasWaiter = { [self] in scheduler.hasWaiter }
-            result = .success(BackupCopy(source: file.source, stateHash: file.stateHash, hasWaiter: hasWaiter, done: done))
+            if mayBeStale { logEvent(.backupMayBeStale) }
+            result = .success(
+                BackupCopy(
+                    source: file.source, stateHash: file.stateHash, mayBeStale: mayBeStale, hasWaiter: hasWaiter, done: done))
         case .failure(let failure):
             if !job.cancellation.isCancelled { logEvent(.backupFailed(failure.reason)) }
             let advice = failure.isDiskFull ? "; run etcliteutl backup to copy the data directory to another disk" : ""

@@ -76,7 +76,7 @@ package final class AccessGate {
         // Closed keys stay closed regardless of credentials.
         case .anyone, .keys: return then(.denied(.permissionDenied))
         case .v3KeysAsUser: if !replica.isV3AuthEnabled { return then(.denied(.permissionDenied)) }
-        case .clusterInfo, .v3Account, .root, .rootOf:
+        case .clusterInfo, .v3Account, .root, .rootOf, .compaction:
             if let credentials = BasicCredentials(caller.token) { return checkPassword(credentials, caller, rule, then: then) }
             if caller.token.isEmpty, !caller.commonName.isEmpty { caller.v2Identity = v2Identity(of: caller.commonName) }
         }
@@ -124,7 +124,8 @@ package final class AccessGate {
             return .denied(caller.v2Identity != nil ? .permissionDenied : caller.token.isEmpty ? .userEmpty : .tokenInvalid)
         }
         switch rule {
-        case .root, .rootOf: return .denied(replica.v3AuthStore.user(user) == nil ? .userNotFound : .permissionDenied)
+        case .root, .rootOf, .compaction:
+            return .denied(replica.v3AuthStore.user(user) == nil ? .userNotFound : .permissionDenied)
         case .anyone, .clusterInfo, .keys, .v3KeysAsUser, .v3Account: return .denied(.permissionDenied)
         }
     }

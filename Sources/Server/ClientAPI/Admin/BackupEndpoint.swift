@@ -24,6 +24,7 @@ struct BackupEndpoint {
                 copy.source.logDownload(by: client, through: "/etclite/backup")
                 exchange.startStream(.ok, .octetStream, contentLength: copy.source.size) { fields in
                     fields.writeString("X-Etclite-State-Hash: \(copy.stateHash)\r\n")
+                    if copy.mayBeStale { fields.writeString("X-Etclite-May-Be-Stale: true\r\n") }
                 }
                 FileTransfer(copy.source, on: exchange, hasWaiter: copy.hasWaiter, done: copy.done).start()
             }

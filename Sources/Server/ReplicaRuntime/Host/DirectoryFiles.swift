@@ -59,13 +59,14 @@ final class DirectoryFiles: ReplicaFiles {
 
     var storeLimit: StoreLimit { StoreLimit(quotaBytes: configuration.quotaBytes, survey: survey) }
 
-    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+    func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
     {
         prepare(.backup, number: number, on: .copies) { [self] result in
             let backup = result.map { source, manifest in
                 FinishedBackup(
-                    source: observe(source) { [self] in backupTime = WallClock.systemTime }, stateHash: manifest.stateHash)
+                    source: observe(source) { [self] in if !mayBeStale { backupTime = WallClock.systemTime } },
+                    stateHash: manifest.stateHash)
             }
             completion(backup)
         }

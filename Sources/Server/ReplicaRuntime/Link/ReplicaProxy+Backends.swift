@@ -226,6 +226,7 @@ extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBacke
     private struct Backup: Sendable {
         let source: CopySource
         let stateHash: String
+        let mayBeStale: Bool
     }
 
     @discardableResult
@@ -235,14 +236,14 @@ extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBacke
         return call(number: number, adopt) { end, done in
             end.replica.copies.backup { result in
                 if case .success(let copy) = result { end.backups[number] = copy }
-                done(result.map { Backup(source: $0.source, stateHash: $0.stateHash) })
+                done(result.map { Backup(source: $0.source, stateHash: $0.stateHash, mayBeStale: $0.mayBeStale) })
             }
         }
     }
 
     private func copy(of backup: Backup, _ number: UInt64) -> BackupCopy {
         var hasWaiter = false
-        return BackupCopy(source: backup.source, stateHash: backup.stateHash) { [self] in
+        return BackupCopy(source: backup.source, stateHash: backup.stateHash, mayBeStale: backup.mayBeStale) { [self] in
             // The caller polls, and gets the response to its previous question.
             ask({ hasWaiter = $0 }) { end, done in done(end.backups[number]?.hasWaiter() ?? false) }
             return hasWaiter

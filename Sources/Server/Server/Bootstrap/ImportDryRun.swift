@@ -149,6 +149,7 @@ struct ImportDryRun {
             "member \(MemberID(vote.member)) of cluster \(ClusterID(vote.cluster)), revision \(vote.contents.revision), "
                 + "\(rehearsal.stateBytes >> 20 + 1) MiB after the conversion")
         for notice in rehearsal.notices { report("warning", notice) }
+        if let rules = configuration.stricterCertificateRules { report("unchecked", rules) }
         let comparison = ImportComparison(vote, others: [])
         if configuration.forceNewCluster ? comparison.isMarked(vote.member) : comparison.verdict == .alarmed {
             reject(ImportElection.alarmError.reason)

@@ -286,9 +286,21 @@ private struct VotePoll {
 }
 
 extension ServerConfiguration {
+    /// The certificates that etcd accepts and this member does not; nil if it asks its clients for none.
+    var stricterCertificateRules: String? {
+        let tls = TLSOptions.clients(settings)
+        guard tls.requiresCertificate || tls.trustedCAFile != nil else { return nil }
+        return "a client's certificate is rejected if its key usage lacks digitalSignature, or if it has policy constraints; "
+            + "issue such certificates again"
+    }
+
     /// Converts a directory of etcd, or opens one that was taken over earlier. Returns nil for any other directory.
     func openImport(in directory: DataDirectory) throws -> InPlaceImport? {
-        if importsEtcd, directory.holdsEtcdFiles { Logger(label: "import").notice("converting etcd's data") }
+        if importsEtcd, directory.holdsEtcdFiles {
+            let log = Logger(label: "import")
+            log.notice("converting etcd's data")
+            if let stricterCertificateRules { log.notice("\(stricterCertificateRules)") }
+        }
         do throws(StorageError) {
             return try InPlaceImport.open(directory, isRequested: importsEtcd, walDirectory: walDirectory)
         } catch {

@@ -20,7 +20,7 @@ enum OptionTable {
     /// The flags that no etcd has.
     static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
         "v2-max-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
-        "open-v2-keys", "open-v3-keys", "import-etcd-dry-run",
+        "open-v2-keys", "open-v3-keys", "legacy-auth", "import-etcd-dry-run",
     ])
 
     private static let byName: [String: Option] = Dictionary(
@@ -277,6 +277,10 @@ enum OptionTable {
         Option(
             "open-v3-keys", .boolean, "false",
             "Allow unauthenticated access to the v3 keys while only v2 authentication is enabled."),
+        Option(
+            "legacy-auth", .boolean, "false",
+            "For clients of etcd before 3.5.28: let anyone read members, status and alarms or renew a lease, "
+                + "and any user compact or list leases."),
         Option(
             "bcrypt-cost", .unsigned(.uint), "10",
             "bcrypt cost of new passwords, from 4 to 31; each step doubles the time of a login."),

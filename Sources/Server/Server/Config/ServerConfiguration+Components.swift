@@ -176,6 +176,7 @@ extension ServerConfiguration {
         var policy = AccessPolicy()
         if settings.boolean("open-v2-keys") { policy.openKeys.insert(.v2) }
         if settings.boolean("open-v3-keys") { policy.openKeys.insert(.v3) }
+        policy.isLegacy = settings.boolean("legacy-auth")
         return policy
     }
 }

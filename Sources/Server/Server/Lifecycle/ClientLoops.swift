@@ -49,6 +49,7 @@ struct ClientLoops: Sendable {
         parts = try group.makeIterator().enumerated().map { number, loop in
             try loop.submit {
                 WorkerThread.nameCurrentThread("io-\(number)")
+                WorkerThread.reportStackOverflows()
                 api.loopTurns.measureCurrentLoop(as: "connection-\(number)")
                 let router = ClientRouter(configuration: api, loop: loop, shared: shared, handlers: handlers)
                 let part = Part(loop: loop, router: router, budget: budget)

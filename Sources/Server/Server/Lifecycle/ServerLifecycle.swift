@@ -1,4 +1,5 @@
 import APICommon
+import Background
 import ClientAPI
 import Discovery
 import GRPCTransport
@@ -63,6 +64,7 @@ final class ServerLifecycle: @unchecked Sendable {
         self.environment = environment
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: loopTurns)
         loop = group.next()
+        loop.execute { WorkerThread.reportStackOverflows() }
         loop.execute { [loopTurns] in loopTurns.measureCurrentLoop(as: "replica") }
         directory = DataDirectory(path: configuration.dataDirectory)
         restart = HealingRestart(configuration, arguments: arguments, environment: environment)

@@ -146,6 +146,9 @@ final class ReplicaLog: Sendable {
             ]
             server.log(.warning, ZapEntry("apply request took too long", fields))
         case .history(let text, let isWarning): Logger(label: "history").log(level: isWarning ? .warning : .info, "\(text)")
+        case .backupMayBeStale:
+            storage.warning(
+                "a hot backup may lack acknowledged writes, because no quorum confirmed it; back up a healthy member too")
         case .backupFailed(let reason): storage.error("a hot backup failed: \(reason)")
         case .largeDeletionStarted(let keys):
             storage.info("writing the deletion of \(keys) keys to tree.db; puts beyond the write buffer wait meanwhile")

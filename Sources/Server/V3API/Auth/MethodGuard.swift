@@ -16,7 +16,7 @@ struct MethodGuard {
         case .unary(let unbounded):
             let serve =
                 switch rule {
-                case .root, .rootOf: bounding(unbounded)
+                case .root, .rootOf, .compaction: bounding(unbounded)
                 default: unbounded
                 }
             return .unary { message, caller, completion in

@@ -43,7 +43,7 @@ final class LeaseService {
         if request.id == 0 { throw .leaseNotFound }
         try context.checkAlarms(adds: nil)
         // Apply checks permissions too, but a revoke in the leader's log already suspends the lease's renewal and expiry.
-        context.admitChange(of: request.id, by: caller) { [context] error, _ in
+        context.admitChange(checking: [request.id], by: caller) { [context] error, _ in
             if let error { return completion(.failure(error)) }
             let token = context.kv.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) { result in
                 completion(context.makeResponse(result) { _, header in ByteBuffer(header: header) })
@@ -87,7 +87,8 @@ final class LeaseService {
             if let failure { return completion(.failure(V3Error(failure))) }
             let respond = { [context] (listing: Listing) in
                 if caller.isCancelled { return }
-                context.leaseAuthorizer.check(caller, may: .read, leases: listing.leases[...]) { error in
+                let checked = context.authorizer.policy.isLegacy ? [] : listing.leases
+                context.leaseAuthorizer.check(caller, may: .read, leases: checked[...]) { error in
                     extendLifetime(place)
                     completion(error.map { .failure($0) } ?? .success(listing.response))
                 }
@@ -118,10 +119,12 @@ extension ServiceContext {
     /// The minimum TTL in seconds: 1.5 election timeouts, so that no lease expires during an election.
     var minLeaseTTL: Int64 { Int64((replica.status.electionTimeoutMilliseconds * 3 / 2 + 999) / 1000) }
 
-    /// Waits for a place in `leaseChanges`, and then checks the caller's permission to renew or revoke the lease.
-    fileprivate func admitChange(of lease: Int64, by caller: V3Caller, _ body: @escaping (V3Error?, AnyObject) -> Void) {
+    /// Waits for a place in `leaseChanges`, and then checks the caller's permission to renew or revoke the leases.
+    fileprivate func admitChange(
+        checking leases: ArraySlice<Int64>, by caller: V3Caller, _ body: @escaping (V3Error?, AnyObject) -> Void
+    ) {
         leaseChanges.enter(caller, on: loop) { [self] place in
-            leaseAuthorizer.check(caller, may: .write, leases: [lease]) { body($0, place) }
+            leaseAuthorizer.check(caller, may: .write, leases: leases) { body($0, place) }
         }
     }
 
@@ -176,9 +179,11 @@ final class KeepAliveCall: RequestStream {
         if hasEnded { return }
         do throws(V3Error) {
             let lease = try message.integerField(1)
+            // An older Patroni does not log in again when a renewal is denied.
+            let isOpenToAll = context.authorizer.policy.isLegacy && context.authorizer.backend.isV3AuthEnabled
             // A stream cannot be given a new token, and its leases would expire if it ended with its token.
-            let isAuthenticated = try context.authorizer.isStillAuthenticated(caller)
-            try context.authorize(caller, isAuthenticated ? .anyone : .authenticatedUser)
+            let isAdmitted = try isOpenToAll ? true : context.authorizer.isStillAuthenticated(caller)
+            try context.authorize(caller, isAdmitted ? .anyone : .authenticatedUser)
             let sequence = firstSequence + pending.count
             pending.append(PendingRenewal(lease: lease))
             // The first request is part of the call, so a lease is renewed even if its caller has used up its share.
@@ -187,7 +192,7 @@ final class KeepAliveCall: RequestStream {
                 isPaused = true
                 responseStream.pauseRequests()
             }
-            context.admitChange(of: lease, by: caller) { [weak self] error, place in
+            context.admitChange(checking: isOpenToAll ? [] : [lease], by: caller) { [weak self] error, place in
                 guard let self, !hasEnded else { return }
                 if let error { return finish(error) }
                 context.kv.keepAlive(lease: lease) { [weak self] in

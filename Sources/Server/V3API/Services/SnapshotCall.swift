@@ -2,6 +2,7 @@ import APICommon
 import Background
 import Codec
 import Crypto
+import EtcdProto
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
@@ -144,6 +145,7 @@ final class SnapshotCall: RequestStream {
         message.writeMessageHead(3, bytes: blob.readableBytes)
         message.writeImmutableBuffer(blob)
         if let storage = context.version.storage { message.writeField(4, Array(storage.utf8)) }
+        if copy?.mayBeStale == true { message.writeBytes(Etcdserverpb_SnapshotResponse.staleMark) }
         responseStream.send(message)
     }
 

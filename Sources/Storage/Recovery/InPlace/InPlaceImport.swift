@@ -196,7 +196,7 @@ package final class InPlaceImport {
         }
         Failpoint.hit("import.logged")
         try markFinished()
-        return source.member == vote.member ? notices : []
+        return notices
     }
 
     /// Without a log, a state database is the remains of an interrupted `finish`.

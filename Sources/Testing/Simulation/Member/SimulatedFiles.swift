@@ -42,7 +42,7 @@ final class SimulatedFiles: ReplicaFiles {
         if loop.world.running(loop.process) != nil { try? FileOperations.remove(path) }
     }
 
-    func makeBackup(number: Int, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
+    func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
     {
         loop.execute { completion(.failure(CopyFailure("not simulated", isDiskFull: false))) }

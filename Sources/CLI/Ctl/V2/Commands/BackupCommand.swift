@@ -42,6 +42,9 @@ enum BackupCommand {
                 guard head.status == 200 else {
                     throw CommandError(lines: "backup request failed: the server returned \(head.status) \(head.reason)")
                 }
+                if head.headers["X-Etclite-May-Be-Stale"] != nil {
+                    invocation.console.errorLine("note: \(IncomingBackup.staleNotice)")
+                }
                 var received: UInt64 = 0
                 for try await chunk in body {
                     try incoming.append(chunk)

@@ -1,5 +1,6 @@
 import Discovery
 import EtcdFormats
+import EtcdProto
 import Glibc
 import GoCompat
 import Recovery
@@ -26,6 +27,7 @@ extension V3 {
                 defer { withExtendedLifetime(progress) {} }
                 try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
                     chunk in
+                    if received == 0, chunk.mayBeStale { invocation.console.errorLine("note: \(IncomingBackup.staleNotice)") }
                     try target.append(Array(chunk.blob))
                     remainingBytes = chunk.remainingBytes
                     received += UInt64(chunk.blob.count)
