@@ -77,8 +77,12 @@ struct MemoryBudgetTests {
             try client.frames(all: true).filter { $0.type == 8 && $0.stream > 0 }.map(\.stream)
         }
         #expect(try updatedStreams() == [1])
-        // The first call stalls and loses its reservation.
         client.channel.embeddedEventLoop.advanceTime(by: .seconds(7))
+        #expect(try updatedStreams() == [] && client.responder.endedCount == 0)
+        // The stalled call loses its reservation only when another connection waits too.
+        let other = MemoryAccount(ConnectionMemory(client.server.budget, of: client.channel, commonName: Array("ann".utf8)))
+        _ = other.reserve(.request, 2 << 20, orLater: other.close)
+        client.channel.embeddedEventLoop.advanceTime(by: .seconds(2))
         #expect(try updatedStreams() == [3] && client.responder.endedCount == 1)
     }
 }

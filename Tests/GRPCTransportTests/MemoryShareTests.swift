@@ -99,6 +99,48 @@ struct MemoryShareTests {
         #expect(!isEnded(modest, bytesPerSecond: 0))
     }
 
+    @Test func noCallIsEndedForTheSakeOfItsOwnConnection() {
+        let connection = ConnectionMemory(budget, of: channel)
+        let held = (0..<12).map { _ in MemoryAccount(connection) }.filter { $0.reserve(.response, 10 << 20) {} }
+        #expect(!MemoryAccount(connection).reserve(.watches, 100 << 20))
+        #expect((2..<12).contains(held.count) && !held.contains { isEnded($0, bytesPerSecond: 0) })
+        _ = call().reserve(.response, 30 << 20) {}
+        #expect(held.allSatisfy { isEnded($0, bytesPerSecond: 0) })
+    }
+
+    @Test(arguments: [MemoryAccount.Use.call, .input, .watches, .response, .output])
+    func onlyUsersGainFromMemoryAboveTheBase(use: MemoryAccount.Use) {
+        func taken(of mebibytes: Int, by user: String) -> Int {
+            let budget = MemoryBudget(maxBytes: mebibytes << 20, baseBytes: 64 << 20)
+            budget.hasUsers.store(true, ordering: .relaxed)
+            let calls = (0..<300).map { _ in MemoryAccount(ConnectionMemory(budget, of: channel, commonName: Array(user.utf8))) }
+            return calls.prefix { use == .input || use == .output ? $0.charge(use, 1 << 20) : $0.reserve(use, 1 << 20) }.count
+        }
+        #expect(taken(of: 4096, by: "") == taken(of: 64, by: ""))
+        #expect(taken(of: 4096, by: "a") == 300 && taken(of: 64, by: "a") < 64)
+    }
+
+    @Test(arguments: [false, true])
+    func hostsExceedTheBaseOnlyOnceAuthenticationIsKnownToBeOff(isOpenToAll: Bool) {
+        let budget = MemoryBudget(maxBytes: 4 << 30, baseBytes: 64 << 20)
+        _ = budget.tick(on: channel.eventLoop, isOpenToAll: isOpenToAll)
+        #expect(MemoryAccount(ConnectionMemory(budget, of: channel)).reserve(.watches, 100 << 20) == isOpenToAll)
+    }
+
+    @Test func lateCallerDoesNotWaitForACrowdOfSlowReaders() {
+        #expect(!budget.tick(on: channel.eventLoop))
+        let calls = (0...100).map { call(of: "\($0)") }
+        var granted: [Int] = []
+        for arrivals in [0..<100, 100..<101] {
+            for number in arrivals { _ = calls[number].reserve(.response, 1 << 20) { granted.append(number) } }
+            for _ in 0..<10 {
+                #expect(budget.tick(on: channel.eventLoop))
+                runGrants()
+            }
+        }
+        #expect(granted == [99, 100] && budget.usedBytes < budget.maxBytes && budget.waitSecondsTotal == 20)
+    }
+
     @Test func sharedBufferIsChargedOnceUntilItsLastHolderHasSentIt() {
         let event = ByteBuffer(repeating: 0, count: 1 << 20)
         var pieces = (0..<500).compactMap { call(of: "\($0 % 100)").share(event) }

@@ -88,16 +88,14 @@ struct HTTPRejectionTests {
         #expect(exact.hasSuffix("put /a complete 1000"))
     }
 
-    @Test("Connections above the limit are closed, and accepted again once a slot is free")
+    @Test("While all are busy, connections above the limit are closed, and accepted again once a slot is free")
     func connectionsAboveLimitAreClosedUntilSlotIsFree() throws {
         var limits = HTTPServerLimits()
         limits.maxConnections = 2
         let server = try TestServer(limits)
         var clients = [try server.client(), try server.client()]
-        for client in clients {
-            client.send("GET /a HTTP/1.1\r\nHost: x\r\n\r\n")
-            #expect(try client.receiveResponse().hasPrefix("HTTP/1.1 200"))
-        }
+        for client in clients { client.send("GET /watch HTTP/1.1\r\nHost: x\r\n\r\n") }
+        #expect(try server.eventually { _, responder in responder.held.count == 2 })
         #expect(try server.client().receiveAll().isEmpty)
         clients.removeFirst()
         #expect(try server.eventually { listener, _ in listener.connectionCount == 1 })

@@ -189,6 +189,24 @@ struct SharedPortTests {
         withExtendedLifetime(clients) {}
     }
 
+    @Test func fullPortEvictsTheLongestIdleConnectionAndNoDownload() throws {
+        var limits = HTTPServerLimits()
+        limits.maxConnections = 4
+        let server = try TestServer(limits)
+        func isServed(_ client: RawClient) throws -> Bool {
+            client.send("GET /a HTTP/1.1\r\nHost: x\r\n\r\n")
+            return try client.receiveResponse().hasSuffix("get /a none 0")
+        }
+        let (download, used, unused) = try (server.client(), server.client(), server.client())
+        download.send("GET /huge HTTP/1.1\r\nHost: x\r\n\r\n")
+        _ = try download.receive(through: "\r\n\r\n")
+        #expect(try isServed(unused) && isServed(used))
+        let silent = try server.client()
+        #expect(try isServed(server.client()))
+        #expect(try unused.receiveAll() == "")
+        #expect(try isServed(used) && isServed(silent))
+    }
+
     @Test("Eviction also works for many connections accepted in one event-loop tick")
     func evictionWorksForBurstAcceptedInOneTick() throws {
         var limits = HTTPServerLimits()

@@ -106,6 +106,8 @@ final class EchoResponder: HTTPResponder {
 /// A listener with its own port and thread.
 final class TestServer: Sendable {
     let port: Int
+    /// Differs from `port` behind a tunnel.
+    let listenerPort: Int
     private let group: MultiThreadedEventLoopGroup
     private let state: NIOLoopBound<(Listener, EchoResponder)>
     /// Set if the port uses TLS while the test's clients use plaintext.
@@ -136,6 +138,7 @@ final class TestServer: Sendable {
         }.wait()
         self.state = state
         self.files = files
+        listenerPort = port
         tunnel = try files.map { try TLSTunnel(to: port, $0.policy(nil)) }
         self.port = tunnel?.port ?? port
     }

@@ -1,13 +1,14 @@
+import NIOCore
 import Testing
 
 @testable import HTTPTransport
 
 private final class StubConnection: ConnectionListElement {
     var position = -1
-    var sequenceNumber: UInt64 = 0
-    let deadline: Int
+    let number: Int
+    var idleSince: NIODeadline? { number < 0 ? nil : .uptimeNanoseconds(UInt64(number)) }
 
-    init(_ deadline: Int) { self.deadline = deadline }
+    init(_ number: Int) { self.number = number }
 }
 
 @Suite("TLS handshakes in progress")
@@ -24,22 +25,17 @@ struct TLSHandshakeTrackerTests {
             removed.insert(number)
             #expect(list.count == 100 - removed.count)
             #expect(list.all.indices.allSatisfy { list.all[$0].position == $0 })
-            #expect(Set(list.all.map(\.deadline)) == Set(0..<100).subtracting(removed))
+            #expect(Set(list.all.map(\.number)) == Set(0..<100).subtracting(removed))
         }
-        #expect(list.nextToExpire == nil)
+        #expect(list.oldestIdle == nil)
         list.add(all[7])
-        #expect(list.count == 1 && list.nextToExpire === all[7])
+        #expect(list.count == 1 && list.oldestIdle === all[7])
     }
 
-    @Test func oldestHandshakeExpiresFirst() {
-        var handshakes = TLSHandshakeTracker<StubConnection>()
-        for deadline in [5, 3, 9] { handshakes.inProgress.add(StubConnection(deadline)) }
-        #expect(handshakes.inProgress.nextToExpire?.deadline == 3)
-        // With equal deadlines the oldest goes first, even after a removal has moved the newest into its slot.
-        let same = (0..<4).map { _ in StubConnection(3) }
-        for connection in same { handshakes.inProgress.add(connection) }
-        for _ in 0..<2 { if let next = handshakes.inProgress.nextToExpire { handshakes.inProgress.remove(next) } }
-        #expect(handshakes.inProgress.nextToExpire === same[1])
+    @Test func oldestIdleConnectionIsFoundAtAnyPosition() {
+        var list = ConnectionList<StubConnection>()
+        for number in [-1, 5, 3, 9] { list.add(StubConnection(number)) }
+        #expect(list.oldestIdle?.number == 3)
     }
 
     @Test("One rejection per second is reported, with the number of suppressed ones")

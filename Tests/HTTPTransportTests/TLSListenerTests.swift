@@ -172,6 +172,33 @@ struct TLSListenerTests {
         withExtendedLifetime(clients) {}
     }
 
+    @Test func newHandshakeDoesNotWaitForAllStalledOnes() throws {
+        var limits = HTTPServerLimits()
+        (limits.maxHandshakes, limits.handshakeTimeoutSeconds) = (2, 1_000_000)
+        let server = try TestServer(limits, isEncrypted: true)
+        let stalled = try (0..<100).map { _ in try RawClient(port: server.listenerPort) }
+        for client in stalled { client.send([22, 3, 1, 0, 1, 1]) }
+        #expect(try server.eventually { listener, _ in listener.connectionCount == 100 })
+        let client = try server.client()
+        client.send("GET /a HTTP/1.1\r\nHost: x\r\n\r\n")
+        #expect(try server.afterTimeout { listener, _ in listener.requestsTotal == 1 })
+        withExtendedLifetime((stalled, client)) {}
+    }
+
+    @Test func fullPortKeepsAnIdleConnectionWithACertificate() throws {
+        var limits = HTTPServerLimits()
+        limits.maxConnections = 1
+        let server = try TestServer(.encrypted(files.policy("server")), limits)
+        let tunnel = try TLSTunnel(to: server.port, files.policy("server"))
+        let client = try RawClient(port: tunnel.port)
+        for _ in 0..<2 {
+            client.send("GET /a HTTP/1.1\r\nHost: x\r\n\r\n")
+            #expect(try client.receiveResponse().hasPrefix("HTTP/1.1 200"))
+            #expect(try server.client().receiveAll() == "")
+        }
+        withExtendedLifetime(tunnel) {}
+    }
+
     @Test("Stalled handshakes time out and do not block other clients", arguments: ["", "\u{16}", "\u{16}\u{3}\u{1}"])
     func stalledHandshakesTimeOutWithoutBlockingClients(bytes: String) async throws {
         var limits = HTTPServerLimits()

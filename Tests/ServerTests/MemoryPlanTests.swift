@@ -16,4 +16,13 @@ struct MemoryPlanTests {
         #expect(plan.budgetBytes == mebibytes << 20)
         #expect(mebibytes == 128 ? plan.connections == 4096 : plan.connections >= 16_384)
     }
+
+    @Test(arguments: [(256, 64), (1024, 256), (16_384, 256), (65_536, 1024)])
+    func clientsGetAQuarterOfTheMachineOrHalfOfAnExplicitBudget(machine: Int, halfOfBudget: Int) {
+        var plan = MemoryPlan { $0 == "/proc/meminfo" ? "MemTotal: \(machine << 10) kB\n" : nil }
+        #expect(plan.clientBytes >> 20 == machine / 4)
+        #expect(plan.baseClientBytes >> 20 == halfOfBudget)
+        plan.isExplicit = true
+        #expect(plan.clientBytes >> 20 == halfOfBudget)
+    }
 }

@@ -7,7 +7,7 @@ import NIOCore
 /// A call has no channel, task or timer of its own: a unary call costs one header decode, one object and its share of a write.
 /// `+Frames` parses input, `+Calls` manages calls and `+Sending` writes output. The responder is called only while the
 /// connection's state is consistent. Confined to the event loop.
-final class GRPCConnection: ChannelDuplexHandler {
+final class GRPCConnection: ChannelDuplexHandler, EvictableConnection {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -98,6 +98,8 @@ final class GRPCConnection: ChannelDuplexHandler {
     }
 
     private var isServing: Bool { server.isServing || hasPlainRequest }
+
+    var idleSince: NIODeadline? { calls.isEmpty && blockedBytes == 0 && !memory.hasUser ? settled.time : nil }
 
     // MARK: Channel events
 
@@ -239,7 +241,7 @@ final class GRPCConnection: ChannelDuplexHandler {
         guard !isFlushing, !isClosing, let context else { return }
         isFlushing = true
         var remainingBytes = GRPCLimits.maxBytesPerTick
-        let isShort = server.blockedBytes > server.budget.maxBytes / 16
+        let isShort = server.blockedBytes > server.budget.baseBytes / 16
         let maxBytes =
             isShort ? GRPCLimits.shortWriteBytes : socket.isEncrypted ? GRPCLimits.tlsWriteBytes : GRPCLimits.writeBytes
         while isSocketWritable {

@@ -49,8 +49,7 @@ package final class GRPCServer {
 
     /// The value for `Listener.secondaryProtocol`.
     package var secondaryProtocol: SecondaryProtocol {
-        var http2 = SecondaryProtocol(preface: Array(Self.preface.utf8), evictsIdleConnections: false) {
-            [weak self] channel, socket in
+        var http2 = SecondaryProtocol(preface: Array(Self.preface.utf8)) { [weak self] channel, socket in
             guard let self, !self.isDraining else { throw ChannelError.operationUnsupported }
             try self.adopt(channel, socket)
         }
@@ -63,6 +62,7 @@ package final class GRPCServer {
         let connection = GRPCConnection(server: self, socket: socket, channel: channel)
         try channel.pipeline.syncOperations.addHandler(connection)
         connections[ObjectIdentifier(connection)] = connection
+        socket.allowEviction(connection)
     }
 
     func remove(_ connection: GRPCConnection) { connections[ObjectIdentifier(connection)] = nil }

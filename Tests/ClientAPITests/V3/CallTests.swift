@@ -124,7 +124,7 @@ struct CallTests {
         let rejection = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
         #expect(
             rejection.created && rejection.canceled && rejection.watchID == -1
-                && rejection.cancelReason.contains("too many requests"))
+                && rejection.cancelReason.contains("too many requests") && rejection.cancelReason.hasSuffix("--memory-budget"))
         #expect(responseStream.end == nil && replica.openStreams == 1)
     }
 

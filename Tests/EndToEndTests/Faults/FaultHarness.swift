@@ -50,7 +50,8 @@ final class FaultHarness: @unchecked Sendable {
         self.disks = disks
         let directories = disks.mapValues { $0.path + "/data" }
         cluster = try LocalCluster(
-            names, in: testDir, flags: ["--snapshot-count", "5000"], usesFaultNetwork: true, directories: directories)
+            names, in: testDir, flags: ["--snapshot-count", "5000", "--memory-budget", "\(512 << 20)"], usesFaultNetwork: true,
+            directories: directories)
         let limit = Self.maxDescriptors
         for member in cluster.members { member.launcher = ["prlimit", "--nofile=\(limit):\(limit)"] }
         guard let network = cluster.network else { throw Failure("the cluster has no fault network") }

@@ -25,7 +25,7 @@ struct ClientPortTests {
     @Test("Forty unread large range responses are not all buffered, and do not delay small responses")
     func unreadRangeResponsesUseBoundedMemory() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"))
+        let server = try Server(testDir("data"), flags: ["--memory-budget", "\(512 << 20)"])
         let client = V3JSONClient(port: server.port)
         let value = String(repeating: "x", count: 500_000)
         for number in 10..<60 { #expect(try client.put("l\(number)", value) != nil) }

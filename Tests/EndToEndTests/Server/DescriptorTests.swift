@@ -47,16 +47,13 @@ struct DescriptorTests {
         for member in cluster.members { member.launcher = ["prlimit", "--nofile=190:190"] }
         try cluster.start()
         let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
-        let writer = a.client()
-        #expect(try writer.put("/before", "1").isSuccess)
+        #expect(try a.client().put("/before", "1").isSuccess)
         // Flood the peer ports too.
         var idleClients: [RawClient] = []
         for port in [a.port, b.port, a.listenPeerPort, b.listenPeerPort] {
             for _ in 0..<190 { if let one = try? RawClient(port: Int(port)) { idleClients.append(one) } }
         }
-        try a.awaitLog("client connections; no more are accepted")
-        let metrics = try writer.request("GET", "/metrics").text
-        #expect(try #require(metrics.firstMatch(of: /etclite_client_connections_rejected_total (\d+)/)).1 != "0")
+        try a.awaitLog("client connections; a new one replaces an idle one")
 
         c.kill()
         try c.start()
@@ -64,7 +61,7 @@ struct DescriptorTests {
         b.kill()
         #expect(eventually(within: 30) { (try? c.client().put("/one/less", "1"))?.isSuccess == true })
         // This plain read goes to another member than the write, which may not have applied it yet.
-        #expect(try eventually { try writer.get("/after").decodeBody().node?.value == "1" })
+        #expect(try eventually { try a.client().get("/after").decodeBody().node?.value == "1" })
         withExtendedLifetime(idleClients) {}
     }
 

@@ -162,10 +162,49 @@ struct IOThreadsTests {
     @Test func connectionLimitCoversAllLoops() throws {
         let server = try start(["--max-connections", "4"])
         let clients = try connectToEachLoop(of: server)
+        for client in clients { _ = try client.watch("/a", "stream=true") }
         #expect(throws: (any Error).self) { try server.client().request("GET", "/version") }
         clients[0].close()
         #expect(eventually { (try? server.client().request("GET", "/version"))?.status == 200 })
+        #expect(eventually { (try? server.client().metric("etclite_client_connections_rejected_total")) ?? 0 > 0 })
         withExtendedLifetime(clients) {}
+    }
+
+    @Test func fullPortEvictsAnIdleHTTP2ConnectionOfAnotherLoopButNoUser() throws {
+        let server = try start(["--max-connections", "2"])
+        let (user, root) = (try RawClient(port: Int(server.port), seconds: 60), #"{"name":"root","password":"pw"}"#)
+        @discardableResult
+        func post(_ path: String, _ json: String, fields: String = "") throws -> String {
+            user.send("POST /v3/auth/\(path) HTTP/1.1\r\nHost: x\r\n\(fields)Content-Length: \(json.utf8.count)\r\n\r\n\(json)")
+            return try user.receiveResponse()
+        }
+        try post("user/add", root)
+        try post("user/grant", #"{"user":"root","role":"root"}"#)
+        try post("enable", "{}")
+        let token = try #require(try post("authenticate", root).firstMatch(of: /"token":"([^"]+)"/)).1
+        try post("user/list", "{}", fields: "Authorization: \(token)\r\n")
+        let idle = try RawClient(port: Int(server.port))
+        idle.send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        _ = try idle.receive(9)
+        #expect(try server.client().request("GET", "/version").status == 200)
+        _ = try idle.receiveAll()
+        #expect(try post("status", "{}").hasPrefix("HTTP/1.1 200"))
+    }
+
+    @Test(arguments: ["", "GET /absent HTTP/1.1\r\nHost: x\r\n\r\n", "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"])
+    func fullMetricsPortAnswersAProbeWithoutReadingItsBody(request: String) throws {
+        let port = Int(try Ports.free())
+        let server = try start(["--listen-metrics-urls=http://127.0.0.1:\(port)"])
+        defer { server.kill() }
+        let others = try (0..<300).map { _ in
+            let other = try RawClient(port: port, receiveBytes: 4096)
+            other.send(String(repeating: request, count: 20))
+            return other
+        }
+        let probe = try RawClient(port: port, seconds: 30)
+        probe.send("GET /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n")
+        #expect(try probe.receiveResponse().hasPrefix("HTTP/1.1 200"))
+        withExtendedLifetime(others) {}
     }
 
     @Test func shutdownEndsTheWatchesOfEveryLoop() throws {

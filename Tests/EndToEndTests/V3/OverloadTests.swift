@@ -33,6 +33,19 @@ struct OverloadTests {
         }
     }
 
+    @Test func waitingForMemoryIsCountedAndLogged() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), environment: Self.environment)
+        func waitSeconds() throws -> Double? { try server.client().metric("etclite_client_memory_wait_seconds_total") }
+        #expect(try waitSeconds() == 0)
+        let uploads = try (0..<10).map { _ in try RawClient(port: Int(server.port)) }
+        let head = "PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\nContent-Length: 9000000\r\n\r\n"
+        for upload in uploads { upload.send(head + String(repeating: "x", count: 10_000)) }
+        #expect(eventually { server.log.contains("requests are waiting for client memory") })
+        #expect(try eventually { try waitSeconds() ?? 0 > 0 })
+        withExtendedLifetime(uploads) {}
+    }
+
     @Test func callersWithoutCredentialsAreEvictedAndUserIsNot() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: Self.environment)

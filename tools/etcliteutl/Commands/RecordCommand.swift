@@ -98,7 +98,7 @@ struct RecordCommand: ParsableCommand {
         }
         let listener = try loop.submit {
             var limits = HTTPServerLimits()
-            (limits.maxConnections, limits.maxBodyBytes) = (64, 0)
+            (limits.maxConnections, limits.isMetricsPort) = (64, true)
             return NIOLoopBound(Listener(responder: status, limits: limits, loop: loop), eventLoop: loop)
         }.wait()
         for url in urls {

@@ -137,6 +137,14 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'etclite_client_memory_wait_seconds_total{job="bad"}', values: 0x45 17x15}
+      - {series: 'etclite_client_memory_wait_seconds_total{job="good"}', values: 90x45 92x15}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteClientsWaitForMemory",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'etclite_client_connections{job="bad"}', values: 95x60}
       - {series: 'etclite_client_connections_max{job="bad"}', values: 100x60}
       - {series: 'etclite_client_connections{job="good"}', values: 5x60}

@@ -106,6 +106,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The member is close to its connection limit. Raise --max-connections and the file descriptor limit.
+      - alert: EtcliteClientsWaitForMemory
+        expr: increase(etclite_client_memory_wait_seconds_total[10m]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: Requests wait for client memory. Look for clients that read slowly, or raise --memory-budget as the log says.
       - alert: EtcliteCertificateExpires
         expr: min by (job, instance) (etclite_tls_days_until_expiry) < 14
         for: 15m

@@ -129,7 +129,7 @@ package final class MemoryAccount: MemoryHolder {
         return false
     }
 
-    private func recordRejection() { budget.lastRejection = (client.caller, connection.loop.now) }
+    private func recordRejection() { budget.lastRejection = (client, connection.loop.now) }
 
     /// Releases `use`, and ends the wait for it.
     package func release(_ use: Use) {
@@ -150,6 +150,9 @@ package final class MemoryAccount: MemoryHolder {
     /// Records bytes that the client has sent or read.
     package func recordTransfer(_ bytes: Int) { progress.bytes &+= bytes }
 
+    /// Whether the client has sent or read next to nothing for some seconds, as of the last `blocksOthers`.
+    var isStalled: Bool { progress.seconds >= Self.stallSeconds }
+
     /// Whether the call must end: others need its memory, and at its pace it would keep that for over five minutes. Called once
     /// a second.
     package func blocksOthers(isWaitingForClient: Bool) -> Bool {
@@ -159,10 +162,10 @@ package final class MemoryAccount: MemoryHolder {
             || self[.request] > 0 && client.caller.name == .anonymous && budget.withLedger(\.overdraft) === self
         let minBytes = max(1024, (self[.request] + self[.response] + self[.output] + sharedBytes) / 60)
         if counts, progress.bytes < minBytes { progress.seconds += 1 } else { progress = (0, 0) }
-        guard progress.seconds >= Self.stallSeconds else { return false }
+        guard isStalled else { return false }
         let now = connection.loop.now
         return budget.withLedger {
-            $0.isInTheWay(self, rejected: budget.lastRejection.flatMap { now - $0.time < .seconds(5) ? $0.caller : nil })
+            $0.isInTheWay(self, rejected: budget.lastRejection.flatMap { now - $0.time < .seconds(5) ? $0.client : nil })
         }
     }
 }

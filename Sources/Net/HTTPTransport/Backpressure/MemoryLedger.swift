@@ -1,6 +1,6 @@
 import Fairness
 
-/// The charges, shares and queues of the client memory. See docs/limits.md.
+/// The charges, shares and queues of the client memory. See "Backpressure and memory" in docs/architecture/api.md.
 ///
 /// A share is a fraction of what the others leave, as in the buffers of a switch (Choudhury and Hahne, "Dynamic Queue Length
 /// Thresholds for Shared-Memory Packet Switches"). All variables, also of the nested types, are guarded by the `MemoryBudget`.
@@ -39,7 +39,8 @@ final class MemoryLedger {
         fileprivate var holds: [UInt: Int] = [:]
         /// Hosts have none, because a client may have any number of addresses.
         fileprivate var hasMinShare: Bool { if case .host = name { false } else { true } }
-        fileprivate var eighths: Int { if case .anonymous = name { 2 } else { 6 } }
+        fileprivate var isAnonymous: Bool { if case .anonymous = name { true } else { false } }
+        fileprivate var eighths: Int { isAnonymous ? 2 : 6 }
 
         fileprivate init(_ name: Name) { self.name = name }
     }
@@ -47,6 +48,7 @@ final class MemoryLedger {
     /// The calls of one caller on one connection.
     final class Client {
         let caller: Caller
+        let connection: ObjectIdentifier
         let allowance: Int
         fileprivate var bytes = InlineArray<4, Int>(repeating: 0)
         fileprivate var usage = Usage()
@@ -56,7 +58,9 @@ final class MemoryLedger {
         fileprivate var isListed = false
         fileprivate var oldestClaim: Claim? { claims.values.compactMap(\.first).min { $0.number < $1.number } }
 
-        fileprivate init(_ caller: Caller, allowance: Int) { (self.caller, self.allowance) = (caller, allowance) }
+        fileprivate init(_ caller: Caller, connection: ObjectIdentifier, allowance: Int) {
+            (self.caller, self.connection, self.allowance) = (caller, connection, allowance)
+        }
     }
 
     /// A wait for more buffers.
@@ -79,20 +83,26 @@ final class MemoryLedger {
     /// The one call whose buffers count against no share. Thus a response that is larger than any share is served, and calls that
     /// hold a request and need more cannot wait for each other for ever.
     private(set) var overdraft: MemoryHolder?
+    /// Whether authentication is known to be off. A member that is starting does not know, nor does a proxy.
+    var isOpenToAll = false
     private let maxBytes: Int
+    private let baseBytes: Int
+    /// The last caller that began to wait while it held nothing, now and as of `favorLatestCaller`.
+    private var latestCaller: Caller?
+    private var favoredCaller: Caller?
     private var usage = Usage()
     private var callers: [Caller.Name: Caller] = [:]
     private var minShareCount = 0
     private var shared: [UInt: (holds: Int, bytes: Int)] = [:]
     private var lastNumber = 0
 
-    init(maxBytes: Int) { self.maxBytes = maxBytes }
+    init(maxBytes: Int, baseBytes: Int) { (self.maxBytes, self.baseBytes) = (maxBytes, baseBytes) }
 
-    func addClient(of name: Caller.Name, allowance: Int) -> Client {
+    func addClient(of name: Caller.Name, on connection: ObjectIdentifier, allowance: Int) -> Client {
         let caller = callers[name] ?? Caller(name)
         if callers.updateValue(caller, forKey: name) == nil, caller.hasMinShare { minShareCount += 1 }
         caller.clientCount += 1
-        return Client(caller, allowance: allowance)
+        return Client(caller, connection: connection, allowance: allowance)
     }
 
     func remove(_ client: Client) {
@@ -164,27 +174,43 @@ final class MemoryLedger {
     func tolerates(_ kind: Kind, of holder: MemoryHolder) -> Bool {
         let (client, caller) = (holder.client, holder.client.caller)
         if client.bytes[kind.rawValue] + (kind == .buffers ? holder.sharedBytes : 0) <= 3 * client.allowance { return true }
-        let capacity = kind == .buffers ? maxBytes : maxBytes / 4 * 3
-        let limit = usage[kind] > capacity / 4 * 5 ? minShare(of: caller) : capacity / 8 * (caller.eighths + 1)
+        func capacity(of bytes: Int) -> Int { kind == .buffers ? bytes : bytes / 4 * 3 }
+        let isOverrun = usage[kind] > capacity(of: caller.isAnonymous ? maxBytes : poolBytes(of: caller)) / 4 * 5
+        let limit = isOverrun ? minShare(of: caller) : capacity(of: poolBytes(of: caller)) / 8 * (caller.eighths + 1)
         return caller.usage[kind] <= limit || kind == .buffers && mayOverdraw(holder)
     }
 
     private func fits(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
         let (client, caller) = (holder.client, holder.client.caller)
         if client.bytes[kind.rawValue] + bytes <= client.allowance { return true }
-        var capacity = kind == .buffers ? max(maxBytes / 4, maxBytes - usage.state) : maxBytes / 4 * 3
+        let isFavored = caller === favoredCaller && caller.usage.buffers <= holder.buffers
         // Watches leave room for calls, and lists for small responses.
-        if kind == .watches || kind == .buffers && holder.buffers + bytes > 256 << 10 { capacity -= capacity / 8 }
-        let share = max(minShare(of: caller), (capacity - usage[kind] + caller.usage[kind]) / 8 * caller.eighths)
+        let leavesRoom = kind == .watches || kind == .buffers && holder.buffers + bytes > 256 << 10 && !isFavored
+        func rest(of bytes: Int, after usage: Usage) -> Int {
+            let capacity = kind == .buffers ? max(bytes / 4, bytes - usage.state) : bytes / 4 * 3
+            return capacity - (leavesRoom ? capacity / 8 : 0) - usage[kind]
+        }
+        let pool = poolBytes(of: caller)
+        let free = min(rest(of: maxBytes, after: usage), rest(of: pool, after: caller.isAnonymous ? caller.usage : usage))
+        let share = max(minShare(of: caller), (free + caller.usage[kind]) / 8 * caller.eighths)
         guard kind == .buffers else {
             return client.usage.state + bytes <= (share - caller.usage.state + client.usage.state) / 8 * 7
         }
         // The last part is for the caller's connections that neither hold nor wait for anything.
         let isIdle = client.usage.buffers == 0 && (client.claimedBytes == 0 || caller.newcomer === client)
-        return caller.usage.buffers + bytes <= share - (isIdle ? 0 : max(share / 8, min(share / 2, maxBytes / 32)))
+        return caller.usage.buffers + bytes <= share - (isIdle ? 0 : max(share / 8, min(share / 2, pool / 32)))
     }
 
-    private func minShare(of caller: Caller) -> Int { caller.hasMinShare ? maxBytes / 4 / max(4, minShareCount) : 0 }
+    /// The memory of which the caller gets a share.
+    private func poolBytes(of caller: Caller) -> Int {
+        switch caller.name {
+        case .user: maxBytes
+        case .host: isOpenToAll ? maxBytes : baseBytes
+        case .anonymous: baseBytes
+        }
+    }
+
+    private func minShare(of caller: Caller) -> Int { caller.hasMinShare ? poolBytes(of: caller) / 4 / max(4, minShareCount) : 0 }
 
     private func mayOverdraw(_ holder: MemoryHolder) -> Bool {
         if overdraft == nil, waiting.isEmpty { beginOverdraft(holder) }
@@ -207,9 +233,15 @@ final class MemoryLedger {
         claim.number = lastNumber
         claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(claim, from: claim.holder.buffers > 0)
         if client.claimedBytes + client.usage.buffers == 0 { client.caller.newcomer = client }
+        if client.caller.usage.buffers == 0, !client.caller.isAnonymous { latestCaller = client.caller }
         client.claimedBytes += claim.bytes
         if !exchange(&client.isListed, with: true) { waiting.append(client) }
     }
+
+    /// Lets the caller that came last use the room for small responses, with one call at a time.
+    ///
+    /// It then need not wait until a crowd of slow readers is served. If each were favored on arrival, the crowd would fill that room.
+    func favorLatestCaller() { favoredCaller = latestCaller }
 
     /// Takes the claim out of its queue, or releases it if it has been granted.
     func withdraw(_ claim: Claim) {
@@ -250,13 +282,16 @@ final class MemoryLedger {
     }
 
     /// Whether a caller that waits, or the `rejected` one, needs the holder's memory. One that holds more is its own obstacle.
-    func isInTheWay(_ holder: MemoryHolder, rejected: Caller?) -> Bool {
-        if overdraft === holder { return !waiting.isEmpty }
+    ///
+    /// The holder's own connection does not count: a client that pauses would lose one call for the sake of its next.
+    func isInTheWay(_ holder: MemoryHolder, rejected: Client?) -> Bool {
+        let connection = holder.client.connection
+        if overdraft === holder { return waiting.contains { $0.connection != connection } }
         guard holder.client.usage.sum + holder.sharedBytes > 0 else { return false }
         let held = holder.client.caller.usage
-        if let rejected, rejected.usage.sum <= held.sum { return true }
+        if let rejected, rejected.connection != connection, rejected.caller.usage.sum <= held.sum { return true }
         let hasBuffers = holder.buffers + holder.sharedBytes + holder.bytes[Kind.input.rawValue] > 0
-        return hasBuffers && waiting.contains { $0.caller.usage.buffers <= held.buffers }
+        return hasBuffers && waiting.contains { $0.connection != connection && $0.caller.usage.buffers <= held.buffers }
     }
 }
 

@@ -120,6 +120,7 @@ extension HTTPConnection {
         if isKeepAlive {
             phase = .head
             deadline = listener.second + listener.limits.idleTimeoutSeconds
+            if input.readableBytes == 0 { lastUse = .now() }
             if isProcessing { return }
             if needsFlush { flush() }
             if input.readableBytes > 0 || isReadDeferred || isInputClosed { processSoon() }

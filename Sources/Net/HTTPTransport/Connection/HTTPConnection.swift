@@ -34,7 +34,9 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
 
     let listener: Listener
     var position = 0
-    var sequenceNumber: UInt64 = 0
+    /// The start of the connection, or the last time at which all its requests had been answered.
+    var lastUse = NIODeadline.now()
+    /// The `Listener.second` after which the connection times out; `Int.max` while the client waits for the server.
     var deadline = Int.max
 
     var phase = Phase.head
@@ -115,6 +117,12 @@ final class HTTPConnection: ChannelDuplexHandler, ConnectionListElement {
         case .responding, .streaming: true
         case .head, .body, .lingering, .closed: false
         }
+    }
+
+    var idleSince: NIODeadline? {
+        if tlsSession?.hasCertificate == true || account.connection.hasUser { return nil }
+        let isTransferring = (pendingWrites.unsentBytes > 0 || account[.request] > 0) && !account.isStalled
+        return listener.limits.isMetricsPort || deadline != .max && !isTransferring ? lastUse : nil
     }
 
     /// Must be called before the handler is added to its pipeline.

@@ -1,11 +1,15 @@
+import NIOCore
+
+/// A connection that a full port may close to admit a new one.
+package protocol EvictableConnection: AnyObject {
+    /// Nil while a request is in progress, and once the client has proved an identity. Such a connection is never evicted.
+    var idleSince: NIODeadline? { get }
+}
+
 /// A connection that can be stored in a `ConnectionList`.
-protocol ConnectionListElement: AnyObject {
+protocol ConnectionListElement: EvictableConnection {
     /// The index in the list. Only the list sets it.
     var position: Int { get set }
-    /// The insertion order. Only the list sets it.
-    var sequenceNumber: UInt64 { get set }
-    /// The `Listener.second` after which the connection times out; `Int.max` for no timeout.
-    var deadline: Int { get }
 }
 
 /// An unordered list of connections with O(1) insertion and removal.
@@ -13,16 +17,20 @@ protocol ConnectionListElement: AnyObject {
 /// Invariant: `all[n].position == n`.
 struct ConnectionList<Connection: ConnectionListElement> {
     private(set) var all: [Connection] = []
-    private var addedCount: UInt64 = 0
 
     var count: Int { all.count }
 
-    /// The connection with the earliest deadline, the oldest one on a tie. O(n).
-    var nextToExpire: Connection? { all.min { ($0.deadline, $0.sequenceNumber) < ($1.deadline, $1.sequenceNumber) } }
+    /// The connection that has been idle for the longest time. O(n).
+    var oldestIdle: Connection? {
+        var oldest: (connection: Connection?, since: NIODeadline) = (nil, .distantFuture)
+        for connection in all {
+            if let since = connection.idleSince, since < oldest.since { oldest = (connection, since) }
+        }
+        return oldest.connection
+    }
 
     mutating func add(_ connection: Connection) {
-        (connection.position, connection.sequenceNumber) = (all.count, addedCount)
-        addedCount &+= 1
+        connection.position = all.count
         all.append(connection)
     }
 

@@ -1,7 +1,10 @@
 /// Limits on the memory and time that clients can make the HTTP server spend.
 package struct HTTPServerLimits: Sendable {
-    /// Limit on concurrent connections. Further ones are closed immediately.
+    /// Limit on concurrent connections. A further one replaces an `EvictableConnection`, or is closed.
     package var maxConnections = 20_000
+    /// The port serves only probes and metrics. It takes no request body.
+    /// All its connections count as idle, because anyone could keep them busy with requests whose responses are never read.
+    package var isMetricsPort = false
     /// Size limit of a request head. etcd accepts about 1 MB.
     package var maxHeadBytes = 1 << 20
     package var maxHeadFields = 256
@@ -32,6 +35,7 @@ package struct HTTPServerLimits: Sendable {
     package init() {}
 
     func maxBodyBytes(of request: HTTPRequest) -> Int {
+        if isMetricsPort { return 0 }
         guard let (prefix, maxBytes) = largerBodies, maxBytes > maxBodyBytes else { return maxBodyBytes }
         let hasPrefix = request.withTarget { target in
             target.count >= prefix.count && prefix.indices.allSatisfy { target[$0] == prefix[$0] }

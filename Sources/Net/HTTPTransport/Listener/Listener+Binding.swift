@@ -41,7 +41,7 @@ extension Listener {
             // With a low watermark of 1, the channel becomes writable again only when everything is sent.
             .childChannelOption(.writeBufferWaterMark, value: .init(low: 1, high: HTTPServerLimits.writeHighWatermark))
             .childChannelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try (group?.current ?? listener.value).adopt(channel, security) }
+                (group?.current ?? listener.value).accept(channel, security)
             }
     }
 }

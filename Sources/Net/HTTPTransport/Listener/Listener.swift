@@ -23,7 +23,7 @@ package final class Listener {
     package internal(set) var requestsTotal: UInt64 = 0
     /// Connections closed immediately because of the connection limit.
     package private(set) var rejectedConnectionsTotal: UInt64 = 0
-    /// Called when a connection is rejected because of the limit, at most once every ten minutes.
+    /// Called when a connection is rejected or evicted because of the limit, at most once every ten minutes.
     package var onConnectionLimitReached: (() -> Void)?
     /// Called when a TLS connection is rejected, at most once per second. `others` counts the rejections suppressed since the
     /// last call.
@@ -100,10 +100,20 @@ package final class Listener {
         }
     }
 
+    /// Adopts a new connection. On a full port it takes the place of the oldest idle connection without an identity.
+    func accept(_ channel: any Channel, _ security: PortSecurity) -> EventLoopFuture<Void> {
+        let count = group?.count(channel) ?? connectionCount + 1
+        if count <= limits.maxConnections || isDraining { return loop.makeCompletedFuture { try adopt(channel, security) } }
+        reportConnectionLimit()
+        let listener = NIOLoopBound(self, eventLoop: loop)
+        let eviction = group?.evictOldestIdle(on: loop) ?? loop.makeSucceededFuture(evictOldestIdle())
+        return eviction.flatMapThrowing { try listener.value.adopt(channel, security, hasRoom: $0) }
+    }
+
     /// Sets up the pipeline of a new connection, starting with TLS negotiation if the port uses TLS.
-    func adopt(_ channel: any Channel, _ security: PortSecurity) throws {
-        guard !isDraining, admitConnection(channel) else {
-            recordRejectedConnection()
+    func adopt(_ channel: any Channel, _ security: PortSecurity, hasRoom: Bool = true) throws {
+        guard !isDraining, hasRoom else {
+            rejectedConnectionsTotal &+= 1
             throw ChannelError.operationUnsupported
         }
         if group != nil { try channel.pipeline.syncOperations.addHandler(InputObserver(self)) }
@@ -112,11 +122,6 @@ package final class Listener {
         case .encrypted(let policy): try startTLSNegotiation(channel, policy, allowsPlaintext: false)
         case .both(let policy): try startTLSNegotiation(channel, policy, allowsPlaintext: true)
         }
-    }
-
-    private func admitConnection(_ channel: any Channel) -> Bool {
-        group?.admit(channel, limit: limits.maxConnections, orIf: evictForNewConnection)
-            ?? (connectionCount < limits.maxConnections || evictForNewConnection())
     }
 
     private func startTLSNegotiation(_ channel: any Channel, _ policy: TLSPolicy, allowsPlaintext: Bool) throws {
@@ -247,38 +252,38 @@ package final class Listener {
         for connection in connections.all + streams.all { connection.checkDeadline() }
         for connection in sniffedConnections.all { connection.checkDeadline() }
         for negotiator in handshakes.inProgress.all { negotiator.checkDeadline() }
+        if handshakePermits.hasWaiters { TLSNegotiator.replaceStalled(among: handshakes.inProgress.all) }
     }
 
-    /// Tries to free a slot by closing the oldest unfinished TLS handshake. If the secondary protocol must always get in, a
-    /// connection that has sent nothing or is between requests may be closed as well.
+    var oldestIdle: (any EvictableConnection)? {
+        let oldest: [(any EvictableConnection)?] = [
+            handshakes.inProgress.oldestIdle, sniffedConnections.oldestIdle, connections.oldestIdle,
+        ]
+        return oldest.compactMap { $0 }.min { $0.idleSince ?? .distantFuture < $1.idleSince ?? .distantFuture }
+    }
+
+    /// Closes `oldestIdle`. Returns false if there is none.
     ///
     /// The evicted connection must stop counting immediately. One that is closed in the tick in which it was accepted would
     /// otherwise stay listed until the next tick and block all others accepted in this one. One that is sent close_notify would
     /// stay until it replies.
-    private func evictForNewConnection() -> Bool {
-        if let oldest = handshakes.inProgress.nextToExpire {
-            remove(oldest)
-            oldest.close()
-            return connectionCount < limits.maxConnections
+    func evictOldestIdle() -> Bool {
+        switch oldestIdle {
+        case let negotiator as TLSNegotiator:
+            remove(negotiator)
+            negotiator.close()
+        case let sniffer as ProtocolSniffer:
+            remove(sniffer)
+            sniffer.close()
+        case let connection as HTTPConnection:
+            remove(connection)
+            connection.closeImmediately()
+        default: return false
         }
-        guard secondaryProtocol?.evictsIdleConnections == true else { return false }
-        let waiting = sniffedConnections.all.filter(\.isWaiting).min {
-            ($0.deadline, $0.sequenceNumber) < ($1.deadline, $1.sequenceNumber)
-        }
-        // A connection with a request in service has no deadline and is never evicted.
-        let idle = connections.nextToExpire.flatMap { $0.deadline == .max ? nil : $0 }
-        if let waiting, waiting.deadline <= idle?.deadline ?? .max {
-            remove(waiting)
-            waiting.close()
-        } else {
-            idle?.closeImmediately()
-        }
-        return connectionCount < limits.maxConnections
+        return true
     }
 
-    private func recordRejectedConnection() {
-        rejectedConnectionsTotal &+= 1
-        if isDraining { return }
+    private func reportConnectionLimit() {
         if let lastLimitReportSecond, second - lastLimitReportSecond < Self.limitReportIntervalSeconds { return }
         lastLimitReportSecond = second
         onConnectionLimitReached?()

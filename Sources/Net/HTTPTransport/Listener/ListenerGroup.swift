@@ -23,14 +23,25 @@ package final class ListenerGroup: Sendable {
     /// The listener of the calling loop.
     var current: Listener? { listeners.withLock { $0.first { $0.eventLoop.inEventLoop } }?.value }
 
-    /// Counts `channel` until it closes. Returns false, and does not count it, if it exceeds `limit` and `isExempt` says no.
-    func admit(_ channel: any Channel, limit: Int, orIf isExempt: () -> Bool) -> Bool {
-        guard connectionCount.add(1, ordering: .relaxed).newValue <= limit || isExempt() else {
-            connectionCount.subtract(1, ordering: .relaxed)
-            return false
-        }
+    /// Counts `channel` until it closes. Returns the number of connections with it.
+    func count(_ channel: any Channel) -> Int {
         channel.closeFuture.whenComplete { _ in self.connectionCount.subtract(1, ordering: .relaxed) }
-        return true
+        return connectionCount.add(1, ordering: .relaxed).newValue
+    }
+
+    /// Closes the oldest idle connection of all loops, because a client can leave all of its own on one. False if there is none.
+    func evictOldestIdle(on loop: any EventLoop) -> EventLoopFuture<Bool> {
+        let all = listeners.withLock { $0 }
+        let times = all.map { listener in listener.eventLoop.submit { listener.value.oldestIdle?.idleSince ?? .distantFuture } }
+        return EventLoopFuture.whenAllSucceed(times, on: loop).flatMap { times in
+            guard let (listener, time) = zip(all, times).min(by: { $0.1 < $1.1 }), time != .distantFuture else {
+                return loop.makeSucceededFuture(false)
+            }
+            // Another new connection may have taken that place meanwhile.
+            return listener.eventLoop.submit { listener.value.evictOldestIdle() }.hop(to: loop).flatMap { isEvicted in
+                isEvicted ? loop.makeSucceededFuture(true) : self.evictOldestIdle(on: loop)
+            }
+        }
     }
 }
 

@@ -4,19 +4,14 @@ import NIOCore
 package struct SecondaryProtocol {
     /// The first bytes of every connection. They are consumed before the protocol's handlers see any input.
     package var preface: [UInt8]
-    /// Whether idle connections are closed at the connection limit to admit a new one, which may belong to this protocol.
-    package var evictsIdleConnections: Bool
     /// Whether TLS ports offer `h2` in ALPN.
     package var isHTTP2 = false
     /// Adds the protocol's handlers to the channel; they then receive the bytes after the preface. A thrown error closes the
     /// connection, and so does a half-close by the client.
     package var begin: (any Channel, AcceptedSocket) throws -> Void
 
-    package init(
-        preface: [UInt8], evictsIdleConnections: Bool = true, begin: @escaping (any Channel, AcceptedSocket) throws -> Void
-    ) {
+    package init(preface: [UInt8], begin: @escaping (any Channel, AcceptedSocket) throws -> Void) {
         self.preface = preface
-        self.evictsIdleConnections = evictsIdleConnections
         self.begin = begin
     }
 }
@@ -30,6 +25,8 @@ package struct AcceptedSocket {
     package let close: () -> Void
     /// The listener that accepted the connection.
     package let listener: Listener?
+    /// Names the handler that knows when the connection is idle. Without one it is never evicted.
+    package fileprivate(set) var allowEviction: (any EvictableConnection) -> Void = { _ in }
 
     package init(isEncrypted: Bool, commonName: [UInt8], listener: Listener? = nil, close: @escaping () -> Void) {
         (self.isEncrypted, self.commonName, self.listener, self.close) = (isEncrypted, commonName, listener, close)
@@ -52,10 +49,11 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
 
     let listener: Listener
     var position = 0
-    var sequenceNumber: UInt64 = 0
+    private let start = NIODeadline.now()
+    private weak var secondaryHandler: (any EvictableConnection)?
     private let secondary: SecondaryProtocol
     private let tlsSession: TLSSessionInfo?
-    let deadline: Int
+    private let deadline: Int
     private var phase = Phase.waiting
     private var input = ByteBuffer()
     private var context: ChannelHandlerContext?
@@ -67,7 +65,10 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         deadline = listener.second + listener.limits.headTimeoutSeconds
     }
 
-    var isWaiting: Bool { phase == .waiting }
+    var idleSince: NIODeadline? {
+        if tlsSession?.hasCertificate == true { return nil }
+        return phase == .waiting ? start : secondaryHandler?.idleSince.map { max($0, start) }
+    }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
 
@@ -133,11 +134,12 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         phase = .secondaryProtocol
         input.moveReaderIndex(forwardBy: secondary.preface.count)
         do {
-            let socket = AcceptedSocket(
+            var socket = AcceptedSocket(
                 isEncrypted: tlsSession != nil, commonName: tlsSession?.commonName ?? [], listener: listener
             ) { [weak self] in
                 self?.close()
             }
+            socket.allowEviction = { [weak self] in self?.secondaryHandler = $0 }
             try secondary.begin(context.channel, socket)
         } catch {
             return context.close(promise: nil)

@@ -17,4 +17,6 @@ struct TLSSessionInfo {
     let socket: ChannelHandlerContext
     /// The common name of the client certificate; empty if there is none or none is required.
     let commonName: [UInt8]
+    /// Whether the client has presented a trusted certificate, which need not name a user.
+    let hasCertificate: Bool
 }

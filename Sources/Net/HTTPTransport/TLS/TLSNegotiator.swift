@@ -24,8 +24,9 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
 
     let listener: Listener
     var position = 0
-    var sequenceNumber: UInt64 = 0
-    private(set) var deadline: Int
+    var idleSince: NIODeadline? { start }
+    private let start = NIODeadline.now()
+    private var deadline: Int
     private let policy: TLSPolicy
     private let allowsPlaintext: Bool
     private var phase = Phase.waiting
@@ -39,8 +40,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
     private static let handshakeByte: UInt8 = 22
     private static let (recordHeaderBytes, maxRecordBytes) = (5, 16 << 10)
-    /// Applies only while other handshakes wait.
-    private static let maxStalledSeconds = 4
+    /// Applies only while other handshakes wait. They get their turn within the 5 s that clients commonly allow.
+    private static let maxStalledSeconds = 3
 
     init(listener: Listener, policy: TLSPolicy, allowsPlaintext: Bool) {
         self.listener = listener
@@ -140,7 +141,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     private func admit(_ context: ChannelHandlerContext, _ socket: ChannelHandlerContext, _ info: CertificateInfo?) {
         // A certificate identifies a user only if client certificates are required, as in etcd.
         let name = policy.settings.requiresCertificate ? info?.commonName ?? "" : ""
-        handOver(from: context, tlsSession: TLSSessionInfo(socket: socket, commonName: Array(name.utf8)))
+        let session = TLSSessionInfo(socket: socket, commonName: Array(name.utf8), hasCertificate: info != nil)
+        handOver(from: context, tlsSession: session)
     }
 
     private func handOver(from context: ChannelHandlerContext, tlsSession: TLSSessionInfo?) {
@@ -199,8 +201,20 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
             // Otherwise padding would let a stalled client keep its permit.
             if permit.isGranted, !pipeline.isVerifyingCertificates { stalledSeconds += 1 }
         }
-        if listener.second > deadline || stalledSeconds > Self.maxStalledSeconds && listener.handshakePermits.hasWaiters {
-            close()
+        if listener.second > deadline { close() }
+    }
+
+    /// Closes one stalled handshake, the oldest first, for each that waits for a permit.
+    ///
+    /// Every other permit goes to the newest one, which would otherwise wait until all before it have stalled in their turn.
+    static func replaceStalled(among all: [TLSNegotiator]) {
+        let stalled = all.filter { $0.stalledSeconds > maxStalledSeconds }.sorted { $0.start < $1.start }
+        var waiting = all.filter { $0.permit?.isGranted == false }.sorted { $0.start < $1.start }
+        for (number, old) in stalled.prefix(waiting.count).enumerated() {
+            old.close()
+            guard number.isMultiple(of: 2), let new = waiting.popLast(), let context = new.context else { continue }
+            new.permit = old.permit.take()
+            new.startHandshake(context)
         }
     }
 }

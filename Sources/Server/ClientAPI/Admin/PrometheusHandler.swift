@@ -266,6 +266,9 @@ final class PrometheusHandler {
         page.writeMetric(
             "etclite_client_buffered_bytes", .gauge, UInt64(clamping: listener.budget.usedBytes),
             help: "Memory charged to the budget for client connections, in bytes.")
+        page.writeMetric(
+            "etclite_client_memory_wait_seconds_total", .counter, listener.budget.waitSecondsTotal,
+            help: "Time during which a call was waiting for client memory, in seconds.")
     }
 
     /// Omitted when TLS is off.

@@ -93,6 +93,9 @@ package final class ClientRouter: HTTPResponder {
         startupQueue.drain(to: responder)
     }
 
+    /// Nil until the member has loaded its users.
+    package var hasUsers: Bool? { context?.gate.hasUsers }
+
     package func knownUser(of request: HTTPRequest) -> [UInt8]? {
         guard let context, context.publishHasUsers() else { return nil }
         let token = request.bytes(of: .token) ?? request.bytes(of: .authorization)

@@ -1,14 +1,21 @@
 /// The sizes that follow from `--memory-budget`. See docs/limits.md.
 struct MemoryPlan: Equatable, Sendable {
     var budgetBytes = 512 << 20
+    /// Whether the operator has set the budget.
+    var isExplicit = false
     /// The memory of the cgroup or the machine.
     var usableBytes = 1 << 30
 
     static let allowedBytes = (16 << 20)...(1 << 50)
 
-    var clientBytes: Int { budgetBytes / 2 }
+    /// A ceiling, which unlike a cache costs nothing while it is unused. So its default grows with the machine.
+    var clientBytes: Int { isExplicit ? baseClientBytes : max(baseClientBytes, usableBytes / 4) }
+    /// See `MemoryBudget.baseBytes`.
+    var baseClientBytes: Int { budgetBytes / 2 }
     /// For the HTTP requests of the peer port, which no client may delay.
     var peerBytes: Int { budgetBytes / 8 }
+    /// For the metrics ports, which often require no certificate, and so must not delay a client.
+    var metricsBytes: Int { budgetBytes / 8 }
     /// The default limit. A connection can keep about 40 KiB without admission.
     var connections: Int { max(256, usableBytes / (64 << 10)) }
     /// One response at a time may exceed the client memory, as far as the process survives that.

@@ -197,7 +197,7 @@ enum OptionTable {
             "Maximum size of the request line and headers of an HTTP request, in bytes."),
         Option(
             "memory-budget", .unsigned(.uint64), "",
-            "Memory for clients and caches, in bytes; at least 16777216. The default follows from the memory of the cgroup or the machine."
+            "Memory for clients and caches, in bytes; at least 16777216. Clients get half of it, or by default a quarter of the memory of the cgroup or the machine."
         ),
         Option("max-headers", .unsigned(.uint), "256", "Maximum number of header fields in an HTTP request."),
         Option(

@@ -122,7 +122,7 @@ extension ServerConfiguration {
         initialAdvertisePeerURLs = advertised("initial-advertise-peer-urls", listening: listenPeerURLs, hostEnvironment)
         proxyMode = ProxyMode(rawValue: settings.text("proxy")) ?? .off
         memory = MemoryPlan(read: hostEnvironment.readText)
-        if settings.isGiven("memory-budget") { memory.budgetBytes = settings.count("memory-budget") }
+        if settings.isGiven("memory-budget") { (memory.budgetBytes, memory.isExplicit) = (settings.count("memory-budget"), true) }
     }
 
     /// A member that listens on all interfaces but advertises the default `localhost` would direct other hosts to themselves. As

@@ -3,6 +3,7 @@ import Background
 import ClientAPI
 import GRPCTransport
 import HTTPTransport
+import Logging
 import NIOCore
 import NIOPosix
 import Proxy
@@ -42,7 +43,8 @@ struct ClientLoops: Sendable {
     ///
     /// - Parameter count: The number of connection loops.
     init(count: Int, replicaLoop: any EventLoop, api: ClientAPIConfiguration, memory: MemoryPlan) throws {
-        let budget = MemoryBudget(maxBytes: memory.clientBytes, maxResponseBytes: memory.responseBytes)
+        let budget = MemoryBudget(
+            maxBytes: memory.clientBytes, baseBytes: memory.baseClientBytes, maxResponseBytes: memory.responseBytes)
         let shared = SharedClientState(loopCount: count, maxJSONCalls: api.v3.maxJSONCalls)
         let handlers = PrometheusHandlers(loopCount: count)
         group = MultiThreadedEventLoopGroup(numberOfThreads: count, metricsDelegate: api.loopTurns)
@@ -53,11 +55,29 @@ struct ClientLoops: Sendable {
                 api.loopTurns.measureCurrentLoop(as: "connection-\(number)")
                 let router = ClientRouter(configuration: api, loop: loop, shared: shared, handlers: handlers)
                 let part = Part(loop: loop, router: router, budget: budget)
+                if number == 0 { Self.monitorMemory(on: part) }
                 return NIOLoopBound(part, eventLoop: loop)
             }.wait()
         }
         self.replicaLoop = replicaLoop
         isAttached = .makeBoxSendingValue(false, eventLoop: replicaLoop)
+    }
+
+    /// Ticks the budget for as long as the process runs, and logs once a minute that calls wait.
+    private static func monitorMemory(on part: Part) {
+        let (budget, loop) = (part.budget, part.loop)
+        var nextReport = NIODeadline.distantPast
+        _ = loop.repeatTask(every: .seconds(1)) {
+            var isOpenToAll = false
+            part.proxy?.withLatestView { isOpenToAll = part.router.hasUsers == false }
+            guard budget.tick(on: loop, isOpenToAll: isOpenToAll), loop.now >= nextReport else { return }
+            nextReport = loop.now + .minutes(1)
+            Logger(label: "etcdserver").warning(
+                """
+                requests are waiting for client memory (\(budget.usedBytes >> 20) of \(budget.maxBytes >> 20) MiB in use); \
+                look for clients that read slowly, or set --memory-budget above \(2 * budget.maxBytes)
+                """)
+        }
     }
 
     /// Runs `body` on each loop. The future completes on the replica's loop.

@@ -200,14 +200,17 @@ final class ServerLifecycle: @unchecked Sendable {
             listener.onConnectionLimitReached = {
                 log.warning(
                     """
-                    reached the limit of \(maxClientConnections) client connections; no more are accepted until some close \
-                    (--max-connections and the file descriptor limit determine the limit)
+                    reached the limit of \(maxClientConnections) client connections; a new one replaces an idle one without \
+                    an identity, or is rejected; raise --max-connections and the file descriptor limit
                     """)
             }
         }
         try bind(clients, to: httpURLs, limits(maxConnections: httpConnections, servesV3: true), responder: { $0 })
+        var metricsLimits = limits(maxConnections: descriptors.metrics)
+        metricsLimits.isMetricsPort = true
         try bind(
-            clients, to: configuration.listenMetricsURLs, limits(maxConnections: descriptors.metrics),
+            clients, to: configuration.listenMetricsURLs, metricsLimits,
+            budget: MemoryBudget(maxBytes: configuration.memory.metricsBytes),
             responder: { PortHandler($0.respondOnMetricsPort) })
         return clients
     }
@@ -223,9 +226,10 @@ final class ServerLifecycle: @unchecked Sendable {
     /// Serves `urls` with a listener on each of the loops.
     ///
     /// - Parameters:
+    ///   - budget: Nil for the client memory.
     ///   - configure: Called before the listener accepts connections. Runs on its loop, as does `responder`.
     private func bind(
-        _ clients: ClientLoops, to urls: [EndpointURL], _ limits: HTTPServerLimits,
+        _ clients: ClientLoops, to urls: [EndpointURL], _ limits: HTTPServerLimits, budget: MemoryBudget? = nil,
         responder: @escaping @Sendable (ClientRouter) -> any HTTPResponder,
         configure: @escaping @Sendable (Listener, ClientLoops.Part) -> Void = { _, _ in }
     ) throws {
@@ -234,7 +238,8 @@ final class ServerLifecycle: @unchecked Sendable {
         let listeners = try clients.parts.map { bound in
             try bound.eventLoop.submit {
                 let part = bound.value
-                let listener = Listener(responder: responder(part.router), limits: limits, loop: part.loop, budget: part.budget)
+                let listener = Listener(
+                    responder: responder(part.router), limits: limits, loop: part.loop, budget: budget ?? part.budget)
                 listener.join(group)
                 listener.logRejectedHandshakes(endpoint: "client")
                 configure(listener, part)

@@ -154,7 +154,9 @@ final class WatchCall: RequestStream, GuardedCall {
             return reject("mvcc: duplicate watch ID provided on the WatchStream")
         }
         let bytes = watch.range.watchBytes - (watches.count < slotCount ? Self.slotBytes : 0)
-        guard caller.keep(bytes) else { return reject(V3Error.tooManyRequests.message) }
+        guard caller.keep(bytes) else {
+            return reject("etcdserver: too many requests; cancel other watches, or raise --memory-budget")
+        }
         slotCount = max(slotCount, watches.count + 1)
         lastNumber += 1
         watch.id = lastNumber
