@@ -37,7 +37,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         # Together they would exceed the time limit of a job.
-        step: [test, test-sqlite, test-power-cuts, test-benchmark, soak, fuzz, simulate]
+        step: [test, test-sqlite, test-power-cuts, test-benchmark, test-bad-days, soak, fuzz, simulate]
     runs-on: ${{ matrix.runner }}
     container:
       image: swift:6.3-bookworm
@@ -59,6 +59,15 @@ jobs:
           name: ${{ matrix.runner }}
           path: .build/artifacts
       - run: tools/release --output .build/artifacts ${{ matrix.step }}
+      - uses: actions/upload-artifact@v4
+        if: always() && matrix.step == 'test-bad-days'
+        with:
+          name: bad-days-${{ matrix.runner }}
+          path: |
+            .build/bad-days/bad-days.*
+            .build/bad-days/logs
+          include-hidden-files: true
+          overwrite: true
 
   # Before the tests, whose third-party tools could replace the workflow's artifacts, but cannot write to a release.
   draft:

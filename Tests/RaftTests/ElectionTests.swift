@@ -90,6 +90,45 @@ struct ElectionTests {
         #expect(harness.core.role == .leader)
     }
 
+    private func timedOutCandidate() -> RaftHarness {
+        var harness = RaftHarness()
+        harness.sleep()
+        harness.receive(2, 0, .preVoteReply(granted: true))
+        harness.persist()
+        harness.sleep(times: 3)
+        #expect(harness.core.role == .preCandidate)
+        return harness
+    }
+
+    @Test func voteCountsAfterTheElectionTimeout() {
+        var harness = timedOutCandidate()
+        harness.receive(2, 1, .voteReply(granted: true))
+        #expect(harness.core.role == .leader)
+        #expect(harness.core.term == 1)
+    }
+
+    @Test func lateVoteDoesNotElectALeaderAgainThatHasSteppedDown() {
+        var harness = timedOutCandidate()
+        harness.receive(2, 1, .voteReply(granted: true))
+        while harness.core.role == .leader { harness.sleep() }
+        harness.receive(3, 1, .voteReply(granted: true))
+        #expect(harness.core.role == .follower)
+    }
+
+    @Test func lateVotesDoNotCountAfterARestart() {
+        var harness = RaftHarness(term: 1, vote: 1)
+        for voter in [2, 3] as [MemberID] { harness.receive(voter, 1, .voteReply(granted: true)) }
+        #expect(harness.core.role == .follower)
+    }
+
+    @Test func probesOfANewLeaderDoNotPileUpBehindTheDisk() {
+        var harness = RaftHarness(term: 1, log: log([1]))
+        let probe = Message.Body.append(previous: at(1, in: 1), entries: [], commit: 0)
+        for _ in 0..<10 { #expect(harness.receive(2, 2, probe).send.isEmpty) }
+        #expect(harness.persistAll().map(\.body) == [.appendAccepted(matched: 1)])
+        #expect(harness.receive(2, 2, probe).send.map(\.body) == [.appendAccepted(matched: 1)])
+    }
+
     @Test("Each voter counts once, and learners and unknown members do not count")
     func duplicateAndNonVoterVotesAreIgnored() {
         var harness = RaftHarness(voters: [1, 2, 3, 4, 5], learners: [6])

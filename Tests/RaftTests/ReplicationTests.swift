@@ -220,8 +220,7 @@ struct FollowerTests {
         let output = harness.receive(2, 1, append)
         #expect(output.send.isEmpty && output.persist?.entries == entries(from: 1, [1, 1]))
         let repeated = harness.receive(2, 1, append)
-        #expect(repeated.send.isEmpty && repeated.persist?.entries.isEmpty == true)
-        #expect(harness.persist().send.map(\.body) == [.appendAccepted(matched: 2)])
+        #expect(repeated.send.isEmpty && repeated.persist == nil)
         #expect(harness.persist().send.map(\.body) == [.appendAccepted(matched: 2)])
         #expect(harness.receive(2, 1, append).send.map(\.body) == [.appendAccepted(matched: 2)])
     }

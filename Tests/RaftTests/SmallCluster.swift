@@ -362,6 +362,7 @@ final class SmallCluster {
         if members[slot].isFull {
             return queue.add(.install(id, incarnation: incarnation, position, configuration), at: now + 250)
         }
+        deliver(.disk(.free), to: id)
         while !members[slot].writes.isEmpty { writeOldest(slot) }
         members[slot].disk.compacted = position
         members[slot].disk.compactedConfiguration = configuration

@@ -23,6 +23,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var monotonic: Int64 = 1_000_000_000
     var run: UInt64 = 1000
     var isBacklogged = false
+    var capacityBytes: UInt64?
+    var hasRaisedAlarm = false
     private(set) var flushLimit: Index = 0
     private(set) var flushStall: Unavailable?
     var pendingBytesAllowed = Int.max

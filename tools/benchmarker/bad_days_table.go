@@ -54,7 +54,9 @@ var badDays = []badDay{
 	day(stall(10), onAll),
 	day(stall(10), onFollowerOneDown),
 
-	day(hangingDisk, onLeader),
+	day(hangingDisk, onLeader, acceptedLoss{"go-one .*",
+		"The member looks dead, so every client that can reach another one moves there. " +
+			"A client with only this endpoint is served by neither store, and returns later because gRPC backs off."}),
 	day(hangingDisk, onFollower),
 	day(hangingDisk, onAll),
 	day(hangingDisk, onLeaderOneDown),

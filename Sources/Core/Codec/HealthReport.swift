@@ -13,12 +13,15 @@ package struct HealthReport: Equatable, Sendable {
     package var logMilliseconds: UInt32 = 0
     /// The same for `tree.db`.
     package var stateMilliseconds: UInt32 = 0
-    /// The time for which the sender has known of a committed entry that it has not both synced and applied.
+    /// The time for which the sender has known of a committed entry that it has not applied.
     package var lagMilliseconds: UInt32 = 0
+    /// The size of the largest store that the sender's disk allows, in bytes; 0 if it is unknown. It travels in the place of the
+    /// message's term, which 1.0 sets to 0 and does not read.
+    package var capacityBytes: UInt64 = 0
 
     package init() {}
 
-    init?(from reader: inout ByteReader) {
+    init?(from reader: inout ByteReader, capacityBytes: UInt64) {
         func readDuration() -> UInt32? { reader.readVarint().flatMap { UInt32(exactly: $0) } }
         guard let flags = reader.readByte(), flags < 8, let index = reader.readVarint(), let log = readDuration(),
             let state = readDuration(), let lag = readDuration()
@@ -30,6 +33,7 @@ package struct HealthReport: Equatable, Sendable {
         logMilliseconds = log
         stateMilliseconds = state
         lagMilliseconds = lag
+        self.capacityBytes = capacityBytes
     }
 
     /// Writes a byte with the three flags, then the numbers as varints.

@@ -20,7 +20,7 @@ extension PeerMessageCodec {
         else { return nil }
         switch kind {
         case .stateReport: return StateReportCodec.decode(from: &reader).map { .stateReport(from: from, to: to, $0) }
-        case .health: return HealthReport(from: &reader).map { .health(from: from, to: to, $0) }
+        case .health: return HealthReport(from: &reader, capacityBytes: term.value).map { .health(from: from, to: to, $0) }
         case .forward:
             guard let number = reader.readVarint(), let payloads = readPayloads(from: &reader) else { return nil }
             return .forward(from: from, to: to, term: term, number: number, payloads: payloads)

@@ -81,7 +81,7 @@ package enum PeerMessageCodec {
             begin(.stateReport, from: from, to: to, term: 0, into: &writer)
             StateReportCodec.encode(report, into: &writer)
         case .health(let from, let to, let report):
-            begin(.health, from: from, to: to, term: 0, into: &writer)
+            begin(.health, from: from, to: to, term: Term(report.capacityBytes), into: &writer)
             report.write(to: &writer)
         case .forward(let from, let to, let term, let number, let payloads):
             begin(.forward, from: from, to: to, term: term, into: &writer)

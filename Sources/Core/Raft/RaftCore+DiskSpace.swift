@@ -1,13 +1,13 @@
 /// The kinds of write that the local disk still accepts.
 package enum DiskSpace: Hashable, Sendable {
     case free
-    /// Entries and votes can be written, but applied state cannot be persisted. A member with more free space should lead.
+    /// Entries and votes can be written, but too slowly, or applied state cannot be persisted. Another member should lead.
     case logOnly
     /// No new writes can be made durable.
     case full
 }
 
-/// Behavior with a full or hanging disk. The member still receives messages and follows the leader, but acknowledges
+/// Behavior with a full disk. The member still receives messages and follows the leader, but acknowledges
 /// nothing new. It does not grant or request votes and accepts no entries. As the leader it rejects proposals and tries to
 /// transfer leadership.
 ///
@@ -17,6 +17,9 @@ extension RaftCore {
     mutating func updateDiskSpace(_ new: DiskSpace, into output: inout CoreOutput) {
         guard new != space else { return }
         space = new
+        // A sole voter may be unable to write the term in which it would commit its log. No other member can be elected without
+        // it, so its durable entries can never be replaced.
+        if new == .full, isSingleVoter, configurations.count == 1 { advanceCommit(to: durable) }
         switch role {
         case .leader:
             if new == .free { cancelDiskSpaceTransfer(into: &output) } else { transferForDiskSpace(into: &output) }

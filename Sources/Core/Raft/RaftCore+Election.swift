@@ -41,9 +41,8 @@ extension RaftCore {
         guard settings.preVote, !isSingleVoter else { return startElection(isTransfer: false, into: &output) }
         role = .preCandidate
         electionDeadline = now + randomizedElectionTimeout()
-        votesGranted.removeAll(keepingCapacity: true)
-        votesRejected.removeAll(keepingCapacity: true)
-        if configuration.voters.contains(id) { votesGranted.append(id) }
+        preVotes = Tally()
+        _ = preVotes.record(granted: true, from: id, in: configuration)
         output.logEvents.append(.preVoteStarted(term.next))
         for voter in configuration.voters where voter != id {
             output.send.append(Message(from: id, to: voter, term: term.next, body: .preVote(last: log.last)))
@@ -60,8 +59,7 @@ extension RaftCore {
         vote = id
         electionStart = now
         electionDeadline = now + randomizedElectionTimeout()
-        votesGranted.removeAll(keepingCapacity: true)
-        votesRejected.removeAll(keepingCapacity: true)
+        votes = Tally()
         output.logEvents.append(.electionStarted(term))
         ensurePersistBatch(&output)
         for voter in configuration.voters where voter != id {
@@ -70,7 +68,7 @@ extension RaftCore {
     }
 
     mutating func countOwnVote(into output: inout CoreOutput) {
-        guard durableTermAndVote == termAndVote, vote == id, !votesGranted.contains(id) else { return }
+        guard durableTermAndVote == termAndVote, votes?.granted.contains(id) == false else { return }
         if now < fastRetryUntil {
             let wait = min(Limits.voteWaitHeartbeats * settings.heartbeatMilliseconds, settings.electionMilliseconds)
             electionDeadline = now + wait + generator.below(wait)
@@ -78,17 +76,22 @@ extension RaftCore {
         recordVote(granted: true, from: id, into: &output)
     }
 
-    /// Counts each voter's response once and ignores non-voters (thesis §3.4).
-    mutating func recordVote(granted isGranted: Bool, from member: MemberID, into output: inout CoreOutput) {
-        guard configuration.voters.contains(member), !votesGranted.contains(member), !votesRejected.contains(member) else {
-            return
+    mutating func recordPreVote(granted isGranted: Bool, from member: MemberID, into output: inout CoreOutput) {
+        guard role == .preCandidate else { return }
+        switch preVotes.record(granted: isGranted, from: member, in: configuration) {
+        case .won: startElection(isTransfer: false, into: &output)
+        // The next attempt starts at the existing deadline.
+        case .lost: becomeFollower(in: term, of: .none, into: &output)
+        case .pending: break
         }
-        if isGranted { votesGranted.append(member) } else { votesRejected.append(member) }
-        if votesGranted.count >= configuration.quorum {
-            if role == .preCandidate { startElection(isTransfer: false, into: &output) } else { becomeLeader(into: &output) }
-        } else if votesRejected.count > configuration.voters.count - configuration.quorum {
-            // The election is lost. The next attempt starts at the existing deadline.
-            becomeFollower(in: term, of: .none, into: &output)
+    }
+
+    mutating func recordVote(granted isGranted: Bool, from member: MemberID, into output: inout CoreOutput) {
+        let configuration = configuration
+        switch votes?.record(granted: isGranted, from: member, in: configuration) {
+        case .won: becomeLeader(into: &output)
+        case .lost: if role == .candidate { becomeFollower(in: term, of: .none, into: &output) }
+        case .pending, nil: break
         }
     }
 

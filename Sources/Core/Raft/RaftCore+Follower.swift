@@ -29,9 +29,9 @@ extension RaftCore {
         let from = message.from
         switch message.body {
         case .preVote: break
-        case .preVoteReply(let granted): if role == .preCandidate { recordVote(granted: granted, from: from, into: &output) }
+        case .preVoteReply(let granted): recordPreVote(granted: granted, from: from, into: &output)
         case .vote(let last, _): handleVote(message, last: last, into: &output)
-        case .voteReply(let granted): if role == .candidate { recordVote(granted: granted, from: from, into: &output) }
+        case .voteReply(let granted): recordVote(granted: granted, from: from, into: &output)
         case .append(let previous, let entries, let commit):
             guard acceptLeader(from, into: &output) else { return }
             handleAppend(entries, after: previous, commit: commit, into: &output)
@@ -62,6 +62,7 @@ extension RaftCore {
     }
 
     mutating func becomeFollower(in newTerm: Term, of newLeader: MemberID, into output: inout CoreOutput) {
+        if newTerm > term || newLeader != .none { votes = nil }
         if newTerm > term {
             // The new term is most likely the transfer target's election, so no failed transfer is reported.
             transfer = nil
@@ -136,6 +137,10 @@ extension RaftCore {
     private mutating func acceptAppend(upTo end: Index, leaderCommit: Index, into output: inout CoreOutput) {
         leaderMatch = max(leaderMatch, end)
         followCommit(leaderCommit)
+        // The leader repeats its probe until it is answered. The answers must not pile up behind a disk that hangs.
+        let acknowledged = LogPosition(index: end, term: term)
+        let isRepeated = exchange(&lastAcknowledged, with: acknowledged) == acknowledged
+        if isRepeated, end > durable || durableTermAndVote != termAndVote { return }
         sendWhenDurable(.appendAccepted(matched: end), to: leader, isDurable: end <= durable, into: &output)
     }
 

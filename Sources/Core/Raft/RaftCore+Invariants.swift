@@ -12,6 +12,7 @@ extension RaftCore {
             "raft: the current term and vote must have been submitted for persistence")
         precondition((role == .leader) == (leader == id), "raft: leader == id exactly when the role is leader")
         precondition(role == .leader || peers.isEmpty, "raft: only a leader tracks peer progress")
+        precondition(votes == nil || vote == id && leader == .none, "raft: votes count only until the term has a leader")
         precondition(installing == nil || role == .follower, "raft: only a follower installs a snapshot")
         assert(checkExpensiveInvariants())
     }

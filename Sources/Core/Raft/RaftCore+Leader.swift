@@ -3,6 +3,7 @@ extension RaftCore {
     mutating func becomeLeader(into output: inout CoreOutput) {
         role = .leader
         leader = id
+        votes = nil
         firstIndexOfTerm = log.last.index.next
         heartbeatDeadline = now + settings.heartbeatMilliseconds
         syncPeers()

@@ -39,8 +39,10 @@ package struct RaftCore: Sendable {
     var lastContact: UInt64 = 0
     /// Until this time, campaigns are retried quickly: the leader is known to be down, or this member has just started.
     var fastRetryUntil: UInt64 = 0
-    var votesGranted: [MemberID] = []
-    var votesRejected: [MemberID] = []
+    var preVotes = Tally()
+    /// The votes for this member in `term`. They outlast the election timeout, because a slow disk delays a vote for any time.
+    /// Nil if this process has not campaigned in the term, or if the term has had a leader, which could have changed the log.
+    var votes: Tally?
 
     /// The last reported state of the local disk.
     package internal(set) var space = DiskSpace.free
@@ -61,6 +63,8 @@ package struct RaftCore: Sendable {
     var leaderMatch: Index
     /// The highest commit index that the current leader has announced. An announcement can overtake its entries.
     var announcedCommit: Index = 0
+    /// The index in the last `appendAccepted`, which may still wait for the disk, and the term of that message.
+    var lastAcknowledged = LogPosition.origin
     /// The snapshot that is replacing the state and the log. Appends are ignored in the meantime.
     var installing: (position: LogPosition, configuration: Configuration)?
 

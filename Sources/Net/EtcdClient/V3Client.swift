@@ -67,7 +67,7 @@ package struct V3Client: Sendable {
         if method.isWatch, metadata["hasleader"] == nil { metadata.append("hasleader", "true") }
         try await grpc.call(
             url.with(target: "/etcdserverpb." + method.path), metadata: metadata,
-            messages: requests.map { try $0.serializedBytes() }, halfCloses: !method.isWatch,
+            messages: requests.map { try $0.serializedBytes() }, halfCloses: !method.isWatch, isIdempotent: method.isIdempotent,
             deadlines: HTTPClientDeadlines(connect: dialTimeout, total: timeout), consume)
     }
 }

@@ -37,9 +37,12 @@ package struct GRPCClient: Sendable {
     ///   - url: Its target is the method's path.
     ///   - metadata: Fields with lower-case names.
     ///   - halfCloses: Ends the request stream after the messages.
+    ///   - isIdempotent: The call may be repeated, so it need not wait for the server's SETTINGS. Only such a call gets the
+    ///     status of a member that is out of service.
     /// - Throws: `Failure`, `HTTPClientError`, `CancellationError`, or the error of `consume`.
     package func call(
-        _ url: HTTPURL, metadata: HTTPClientHeaders, messages: [[UInt8]], halfCloses: Bool = true, deadlines: HTTPClientDeadlines,
+        _ url: HTTPURL, metadata: HTTPClientHeaders, messages: [[UInt8]], halfCloses: Bool = true, isIdempotent: Bool = false,
+        deadlines: HTTPClientDeadlines,
         _ consume: ([UInt8]) async throws -> Bool
     ) async throws {
         try Task.checkCancellation()
@@ -47,6 +50,7 @@ package struct GRPCClient: Sendable {
         let call = try await loop.flatSubmit {
             connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline).map { connection in
                 let call = GRPCClientCall(url, metadata, messages, halfCloses: halfCloses, maxMessageBytes: maxMessageBytes)
+                call.isIdempotent = isIdempotent
                 connection.value.begin(call, until: deadline)
                 return NIOLoopBound(call, eventLoop: loop)
             }

@@ -7,6 +7,8 @@ package final class GRPCClientCall {
     weak var connection: GRPCClientConnection?
     let fields: [PlainField]
     let halfCloses: Bool
+    /// See `GRPCClient.call`.
+    var isIdempotent = false
     var unsent = ByteBuffer()
 
     private let maxMessageBytes: Int

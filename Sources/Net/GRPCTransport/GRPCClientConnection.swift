@@ -19,13 +19,14 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
     private static let idleTimeout = TimeAmount.seconds(30)
 
     private enum State {
-        case awaitingSettings, idle, awaitingHead, inBody
+        case idle, awaitingHead, inBody
     }
 
     let server: HTTPURL
     /// Nil once the connection is closed.
     private var context: ChannelHandlerContext?
-    private var state = State.awaitingSettings
+    private var state = State.idle
+    private var hasSettings = false
     private var call: GRPCClientCall?
     /// The call's deadline, or the idle timeout.
     private var timer: Scheduled<Void>?
@@ -82,7 +83,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
 
     /// Writes the pending frames, and as much of the request as flow control allows.
     private func send() {
-        if let call, state != .awaitingSettings {
+        if let call, hasSettings || call.isIdempotent {
             if state == .idle { writeHeaders(of: call) }
             writeBody(of: call)
         }
@@ -129,7 +130,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
         input.writeImmutableBuffer(unwrapInboundIn(data))
         do {
             while isOpen, let header = FrameHeader(input) {
-                guard state != .awaitingSettings || header.type == FrameType.settings else { throw Failure.unsupported }
+                guard hasSettings || header.type == FrameType.settings else { throw Failure.unsupported }
                 guard header.length <= Self.maxFrameBytes else { throw Failure.invalidResponse }
                 guard let payload = input.readPayload(of: header) else { break }
                 try handle(header, payload)
@@ -147,7 +148,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
         handleLoss(HTTPClientError(reading: error, headReceived: state == .inBody))
     }
 
-    private func handleLoss(_ error: HTTPClientError) { close(state == .awaitingSettings ? unprocessed("\(error)") : error) }
+    private func handleLoss(_ error: HTTPClientError) { close(hasSettings ? error : unprocessed("\(error)")) }
 
     private func handle(_ header: FrameHeader, _ frame: ByteBuffer) throws {
         var payload = frame
@@ -159,7 +160,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
                 if name == FrameSetting.headerTableSize { encoder.limitTable(to: Int(value)) }
             }
             writeFrame(FrameType.settings, FrameFlag.endStream, 0, ByteBuffer())
-            if state == .awaitingSettings { state = .idle }
+            hasSettings = true
         case FrameType.ping where !isAcknowledgement: writeFrame(FrameType.ping, FrameFlag.endStream, 0, payload)
         case FrameType.windowUpdate:
             let bytes = Int(payload.readInteger(as: UInt32.self) ?? 0)

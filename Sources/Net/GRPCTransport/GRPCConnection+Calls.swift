@@ -25,6 +25,11 @@ extension GRPCConnection {
         lastStream = stream
         // After GOAWAY the client knows that later streams were not processed, and retries them elsewhere.
         if isDraining { return }
+        defer { if server.exemptPaths != nil { drain() } }
+        if let paths = server.exemptPaths {
+            exempt()
+            if requestHeaders.isGRPC, !paths.contains(requestHeaders.path) { return }
+        }
         lastProcessedStream = stream
         guard !requestHeaders.isMalformed else { return writeReset(stream, .protocolError) }
         guard liveCallCount < server.limits.maxCalls else { return writeReset(stream, .refusedStream) }

@@ -46,7 +46,8 @@ final class GRPCConnection: ChannelDuplexHandler, EvictableConnection {
     /// Includes cancelled calls that the responder still holds.
     var liveCallCount = 0
     var callsWithDeadline = 0
-    var hasPlainRequest = false
+    /// Whether the connection sends even while the server is not serving.
+    private var isExempt = false
     /// The streams after this one were opened within the last 100 ms.
     private(set) var settled = (stream: UInt32(0), time: NIODeadline.distantPast)
     /// Plain HTTP requests since the last flush.
@@ -88,6 +89,8 @@ final class GRPCConnection: ChannelDuplexHandler, EvictableConnection {
 
     /// Time allowed for sending the last bytes of a closing connection.
     private static let closeTimeoutSeconds = 5
+    /// While clients are rejected: the time from the preface to a probe's request. It needs no round trip, and delays a failover.
+    private static let firstRequestTimeout = TimeAmount.milliseconds(200)
 
     init(server: GRPCServer, socket: AcceptedSocket, channel: any Channel) {
         self.server = server
@@ -97,7 +100,11 @@ final class GRPCConnection: ChannelDuplexHandler, EvictableConnection {
         headerDecoder.maxListBytes = server.limits.maxHeaderListBytes
     }
 
-    private var isServing: Bool { server.isServing || hasPlainRequest }
+    private var isServing: Bool { server.isServing || isExempt }
+
+    func exempt() {
+        if !exchange(&isExempt, with: true) { updateWritability() }
+    }
 
     var idleSince: NIODeadline? { calls.isEmpty && blockedBytes == 0 && !memory.hasUser ? settled.time : nil }
 
@@ -111,6 +118,10 @@ final class GRPCConnection: ChannelDuplexHandler, EvictableConnection {
         isSocketWritable = isServing
         writeSettings()
         flushSoon()
+        guard server.exemptPaths != nil else { return }
+        server.loop.assumeIsolated().scheduleTask(in: Self.firstRequestTimeout) { [self] in
+            if !isServing, !isClosing { socket.close() }
+        }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -297,6 +308,16 @@ final class GRPCConnection: ChannelDuplexHandler, EvictableConnection {
         isDraining = true
         writeGoAway(.none, "")
         flushSoon()
+    }
+
+    /// Like `drain`, but also ends the streams, which would keep the connection open.
+    func dismiss() {
+        guard isServing else { return socket.close() }
+        exempt()
+        drain()
+        for call in Array(calls.values) where !call.isUnary && call.plainRequest == nil && !call.isClosed {
+            abort(call, 14, "transport is closing")
+        }
     }
 
     /// Counts a frame that costs work but makes no progress, as a defense against floods.

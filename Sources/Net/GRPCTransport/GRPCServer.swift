@@ -19,7 +19,10 @@ package final class GRPCServer {
     package var connectionCount: Int { connections.count }
     /// While false, nothing is sent, not even SETTINGS, so that a client with several endpoints picks another member. A
     /// connection with a plain HTTP request, such as a health check, is exempt.
-    package private(set) var isServing: Bool
+    package var isServing: Bool { isReady && exemptPaths == nil }
+    private var isReady: Bool
+    /// The methods that are still served while clients are rejected; nil while they are not.
+    private(set) var exemptPaths: [String]?
 
     private(set) var second = 0
     /// The rest of `GRPCLimits.inputBytesPerTurn`, and the connections that wait for a later turn.
@@ -41,7 +44,7 @@ package final class GRPCServer {
         responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true, budget: MemoryBudget? = nil
     ) {
         self.budget = budget ?? MemoryBudget()
-        self.isServing = isServing
+        isReady = isServing
         self.responder = responder
         self.limits = limits
         self.loop = loop
@@ -68,8 +71,24 @@ package final class GRPCServer {
     func remove(_ connection: GRPCConnection) { connections[ObjectIdentifier(connection)] = nil }
 
     package func serve() {
-        isServing = true
+        isReady = true
         for connection in Array(connections.values) { connection.updateWritability() }
+    }
+
+    /// Makes the server look dead: streams end, and connections close after their unary calls.
+    ///
+    /// A new connection is closed without SETTINGS, which gRPC libraries wait for. They take that for a failed attempt and try
+    /// their next address, whereas they would return after a GOAWAY. A client that does not wait may make one plain HTTP request,
+    /// or one call of `paths`.
+    package func rejectClients(except paths: [String]) {
+        for connection in Array(connections.values) { connection.dismiss() }
+        exemptPaths = paths
+    }
+
+    /// Ends `rejectClients`.
+    package func acceptClients() {
+        exemptPaths = nil
+        if isReady { serve() }
     }
 
     /// Stops accepting calls. Each connection closes after its last one.

@@ -281,7 +281,6 @@ package final class KeysEndpoint {
 
 extension HTTPExchange {
     package func respond(_ error: V2Error, body: ByteBuffer, _ clusterID: [UInt8]) {
-        if error.code == 300, error == V2Error(.servedByOthers) { abortIfReused() }
         respond(error.status, .json, body: body) { fields in
             fields.writeBytes(clusterID)
             fields.writeStaticString("X-Etcd-Index: ")

@@ -65,13 +65,9 @@ package final class ServiceContext {
         ReportedVersion(server: settings.serverVersion, agreed: replica.status.clusterVersion)
     }
 
-    /// The error for a call that requires a leader, if this member knows none. etcd's clients give up on "no leader", so a member
-    /// that is out of service sends them on instead.
+    /// The error for a call that requires a leader, if this member knows none.
     func missingLeaderError(for caller: V3Caller) -> V3Error? {
-        guard caller.requiresLeader else { return nil }
-        let status = replica.status
-        guard status.leader == 0 else { return nil }
-        return status.isOutOfService ? V3Error(.servedByOthers) : .noLeader
+        caller.requiresLeader && replica.status.leader == 0 ? .noLeader : nil
     }
 
     func authorize(_ caller: V3Caller, _ permission: RequiredPermission) throws(V3Error) {

@@ -48,6 +48,15 @@ package final class ThreadProgress: Sendable {
         progress.report?(progress.context, -1)
     }
 
+    /// Calls `fsync` or `fdatasync` as one step of the calling thread, so that several syncs never count as one long wait.
+    ///
+    /// - Returns: False, with `errno` set, if it fails.
+    package static func sync(_ descriptor: Int32, isDataOnly: Bool) -> Bool {
+        recordStep()
+        defer { recordStep() }
+        return (isDataOnly ? fdatasync(descriptor) : fsync(descriptor)) == 0
+    }
+
     private func record(_ syncNanoseconds: Int64) {
         steps.wrappingAdd(1, ordering: .relaxed)
         if syncNanoseconds >= 0 { lastSync.store(syncNanoseconds, ordering: .relaxed) }

@@ -158,7 +158,7 @@ package struct CheckpointMarker {
             // A short write sets no error.
             errno = descriptor < 0 ? errno : ENOSPC
             if descriptor < 0 || pwrite(descriptor, bytes, bytes.count, 0) != bytes.count
-                || isDurable && fdatasync(descriptor) != 0
+                || isDurable && !DiskProgress.sync(descriptor, isDataOnly: true)
             {
                 code = errno
             }

@@ -8,7 +8,7 @@ struct ClusterFullDiskTests {
     private static let diskFullMessage = "no space left on the device: writes are rejected"
 
     /// Starts a three-member cluster in which the members named in `small` each have a small file system.
-    private func cluster(_ small: [String], megabytes: Int, in testDir: TestDirectory) throws -> (
+    private func cluster(_ small: [String], megabytes: Int, flags: [String] = [], in testDir: TestDirectory) throws -> (
         LocalCluster, [String: SmallDisk]
     ) {
         var disks: [String: SmallDisk] = [:]
@@ -16,7 +16,8 @@ struct ClusterFullDiskTests {
             let disk = try SmallDisk.mount(testDir("disk-" + name), megabytes: megabytes)
             disks[name] = disk
         }
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: disks.mapValues { $0.path + "/data" })
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: flags, directories: disks.mapValues { $0.path + "/data" })
         try cluster.start()
         return (cluster, disks)
     }
@@ -39,10 +40,10 @@ struct ClusterFullDiskTests {
         try member.client(timeoutSeconds: 5).request("GET", "/health").status == 200
     }
 
-    /// A member with a full disk rejects a v2 write without effect, with a status that makes clients try the next member.
+    /// A member with a full disk closes the connection of a v2 write, without effect, so that clients try the next member.
     private func expectV2Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member]) throws {
-        #expect(try eventually { try full.client().put("/probe", "1").text.contains("use another member") })
-        #expect(try full.client().put("/full", "1").status == 500)
+        #expect(eventually { full.looksDead })
+        #expect(throws: (any Error).self) { try full.client().put("/full", "1") }
         #expect(try others[0].client().put("/full", "2").status == 201)
         let endpoints = ([full] + others).map { "http://127.0.0.1:\($0.port)" }.joined(separator: ",")
         for program in [Program.client] + ["etcdctl"].filter({ Program.isInstalled($0) }) {
@@ -54,7 +55,7 @@ struct ClusterFullDiskTests {
         }
     }
 
-    /// A member with a full disk cannot serve v3 clients, and returns the error that makes them fail over immediately.
+    /// A member with a full disk looks dead to v3 clients, and tells an operator why.
     private func expectV3Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member], in testDir: TestDirectory)
         throws
     {
@@ -74,19 +75,11 @@ struct ClusterFullDiskTests {
                 let found = try run(all, "get", "/v3", "--print-value-only")
                 #expect(found.text.contains("\(number)\n"), "\(program): \(found.text)")
             }
-            #expect(try run(url(full), "get", "/v3", "--consistency", "s").succeeded)
         }
-        // A connection that asks again would be closed.
-        var client: HTTPClient { full.client(timeoutSeconds: 15) }
-        let put = try client.request("POST", "/v3/kv/put", json: #"{"key":"YQ==","value":"YQ=="}"#)
-        #expect(put.status == 503 && put.text.contains("there is no connection available"), "\(put.text)")
-        let start = monotonicSeconds
-        let read = try client.request("POST", "/v3/kv/range", json: #"{"key":"YQ=="}"#)
-        #expect(read.status == 503 && monotonicSeconds - start < 4, "\(read.text) after \(monotonicSeconds - start) s")
-        let quorum = try client.get("/full", "quorum=true").decodeBody()
-        #expect(
-            quorum.errorCode == nil || quorum.cause == "etcdserver: this member is out of service; use another member",
-            "\(quorum)")
+        let status = try Run(
+            Program.client, ["--endpoints", url(full), "endpoint", "status"], environment: ["ETCDCTL_API": "3"])
+        #expect(status.text.contains("database space exceeded"), "\(status.text)")
+        #expect(throws: (any Error).self) { try full.client().request("POST", "/v3/kv/range", json: #"{"key":"YQ=="}"#) }
         // A watch on the full member is closed and resumes on another one, instead of staying silent.
         let watch = try Child(
             Program.client, ["--endpoints", all, "watch", "/v3-watched"], environment: ["ETCDCTL_API": "3"],
@@ -158,12 +151,46 @@ struct ClusterFullDiskTests {
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
+    @Test func connectedClientOfTheCCoreMovesToAnotherMember() throws {
+        guard (try? Run("/usr/bin/python3", ["-c", "import grpc"]).succeeded) == true else {
+            try Test.cancel("needs python3-grpcio")
+        }
+        let testDir = try TestDirectory()
+        let (cluster, disks) = try cluster(["a"], megabytes: 64, in: testDir)
+        // It takes the first address that works.
+        let script = """
+            import grpc, sys, time
+            put = grpc.insecure_channel('ipv4:' + sys.argv[1]).unary_unary('/etcdserverpb.KV/Put')
+            while True:
+                try:
+                    put(b'\\x0a\\x01k', timeout=30)
+                    print('served', flush=True)
+                except grpc.RpcError as error:
+                    print(error.details(), flush=True)
+                time.sleep(0.1)
+            """
+        let addresses = cluster.ports.map { "127.0.0.1:\($0)" }.joined(separator: ",")
+        let client = try Child("/usr/bin/python3", ["-c", script, addresses], output: testDir("client.out"))
+        var served: Int { client.text.ranges(of: "served").count }
+        #expect(eventually(within: 60) { served > 0 }, "\(client.text)")
+        let writer = try cluster["b"].client()
+        try #require(disks["a"]).whileFull("filler") {
+            let value = String(repeating: "v", count: 200_000)
+            let isOut = try eventually(within: 90) {
+                try writer.putWithoutEcho("/load", value).isSuccess && cluster["a"].looksDead
+            }
+            #expect(isOut)
+            let before = served
+            #expect(eventually(within: 60) { served > before + 20 }, "\(client.text.suffix(500))")
+        }
+    }
+
     @Test(
         "When all disks are full, reads continue, elections do not repeat, shutdown is prompt, and writes resume once a quorum has space"
     )
     func clusterWithAllDisksFullServesReadsAndRecovers() throws {
         let testDir = try TestDirectory()
-        let (cluster, disks) = try cluster(["a", "b", "c"], megabytes: 160, in: testDir)
+        let (cluster, disks) = try cluster(["a", "b", "c"], megabytes: 160, flags: SmallDisk.withoutQuota, in: testDir)
         let members = cluster.members
         let ledger = Ledger()
         let load = Load(
@@ -185,7 +212,8 @@ struct ClusterFullDiskTests {
         }
         #expect(isMajorityStalled, "\(members.map { $0.log.suffix(300) })")
         try burst.stop()
-        for member in members { #expect(try member.client().get("/").status == 200) }
+        // The first member to be full has left service, and returns because the others are no quorum.
+        for member in members { #expect(eventually { (try? member.client().get("/").status) == 200 }) }
         // Stop the leader. No member can take over, and none may keep campaigning.
         let stopped = try #require(members.first { $0.isLeader } ?? members.first)
         let stopRequestedAt = monotonicSeconds
@@ -209,7 +237,7 @@ struct ClusterFullDiskTests {
             eventually(within: 60) { ledger.acknowledged > served + 50 }, "no progress although two of three members have space")
         Files.remove(try #require(disks[stopped.name]).path + "/filler")
         try stopped.start()
-        #expect(try eventually(within: 60) { try stopped.client().put("/room", "1").isSuccess })
+        #expect(eventually(within: 60) { (try? stopped.client().put("/room", "1").isSuccess) == true })
         try load.stop()
         try cluster.stopAndExpectNoViolations(ledger)
     }

@@ -51,10 +51,10 @@ struct ClusterTimeoutTests {
 
         try follower.awaitLog("the leader does not hear this member")
         #expect(try follower.client().request("GET", "/readyz").status == 503)
-        #expect(try follower.client().put("/refused", "1").text.contains("use another member"))
+        #expect(eventually { follower.looksDead })
 
         network.heal()
-        #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })
+        #expect(eventually(within: 20) { (try? follower.client().put("/after", "1").isSuccess) == true })
         try cluster.stopAndExpectNoViolations()
     }
 
@@ -84,7 +84,7 @@ struct ClusterTimeoutTests {
         try expect(Self.leaderLost, requests)
 
         network.heal()
-        #expect(try eventually(within: 20) { try follower.client().put("/after", "1").isSuccess })
+        #expect(eventually(within: 20) { (try? follower.client().put("/after", "1").isSuccess) == true })
         try cluster.stopAndExpectNoViolations()
     }
 }

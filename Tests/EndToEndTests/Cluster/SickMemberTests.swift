@@ -52,7 +52,9 @@ struct SickMemberTests {
         for lease in [8, 9] { _ = try client.call("lease/grant", ["ID": lease, "TTL": 600]) }
         _ = try client.call("lock/lock", ["name": "bQ==", "lease": 8])
         let waiter = ConcurrentRequests()
-        waiter.start("lock", sick.port) { try $0.request("POST", "/v3/lock/lock", json: #"{"name":"bQ==","lease":9}"#) }
+        waiter.start("lock", sick.port) { [port = sick.port] _ in
+            try HTTPClient(port: port, timeoutSeconds: 300).request("POST", "/v3/lock/lock", json: #"{"name":"bQ==","lease":9}"#)
+        }
         #expect(try eventually { try V3JSONClient(port: sick.port).range("m/").states.count == 2 })
 
         try disks[slot].whileFrozen {
@@ -60,8 +62,14 @@ struct SickMemberTests {
             try sick.awaitLog("the disk of \(file) does not answer")
             try expectSignsOfHang(on: sick.port)
             #expect(eventually(within: 30) { others.contains(where: \.isLeader) })
+            // Without tree.db, it serves until its write buffers are full.
+            let filler = String(repeating: "v", count: 1_000_000)
+            for _ in 0..<20 where file == "tree.db" {
+                #expect(try others[0].client().putWithoutEcho("/filler", filler).isSuccess)
+            }
+            try sick.awaitLog("this member is out of service", within: 60)
             #expect(try v2Watch.nextChunk() == nil && v3Watch.nextChunk()?.contains("no connection available") == true)
-            #expect(try sick.client().put("/during", "1").text.contains("use another member"))
+            #expect(eventually { sick.looksDead })
             for (_, response) in try waiter.awaitResponses(within: 30) { #expect(response.status == 503, "\(response.text)") }
             #expect(throws: (any Error).self) { try reused.put("/during", "1") }
 
@@ -81,6 +89,49 @@ struct SickMemberTests {
         #expect(try eventually { try client.range("m/").states.count == 1 }, "the failed call has left its key")
         #expect(try status("/readyz", of: sick.port) == 200 && sick.client().put("/after", "1").isSuccess)
         try cluster.stopAndExpectNoViolations()
+    }
+
+    @Test func frozenFollowerServesUntilItsMemoryIsFull() throws {
+        let testDir = try TestDirectory()
+        let disk = try FreezableDisk(testDir("disk"))
+        let cluster = try LocalCluster(
+            names, in: testDir, flags: ["--election-timeout", "2500"], directories: ["a": disk.path + "/data"])
+        try cluster.start()
+        try cluster.moveLeader(to: cluster["b"])
+        let follower = try cluster["a"]
+        let client = V3JSONClient(port: follower.port)
+        #expect(try client.call("lease/grant", ["ID": 1, "TTL": 600]) != nil)
+        #expect(try client.range("/").states.isEmpty)
+        try disk.whileFrozen {
+            let isNoticed = try eventually(within: 60) {
+                let isNoticed = follower.log.contains("the disk of log.db does not answer")
+                try #require(try client.put("/key", "1") != nil && renews(1, through: client))
+                return isNoticed
+            }
+            #expect(isNoticed)
+            try expectSignsOfHang(on: follower.port)
+            #expect(try client.range("/").states.count == 1)
+            let other = try cluster["b"].client()
+            for _ in 0..<12 { #expect(try other.putWithoutEcho("/large", String(repeating: "v", count: 1_000_000)).isSuccess) }
+            #expect(eventually(within: 60) { follower.looksDead })
+        }
+        try follower.awaitLog("this member has recovered", within: 60)
+        #expect(follower.log.ranges(of: "this member is out of service").count == 1)
+        try cluster.stopAndExpectNoViolations()
+    }
+
+    @Test func writeWaitsForADiskThatIsKnownToHang() throws {
+        let testDir = try TestDirectory()
+        let disk = try FreezableDisk(testDir("disk"))
+        let server = try Server(disk.path + "/data")
+        let write = ConcurrentRequests()
+        try disk.whileFrozen {
+            #expect(try V3JSONClient(port: server.port).put("/first", "1") == nil)
+            try expectSignsOfHang(on: server.port)
+            write.start("second", server.port) { try $0.put("/second", "1") }
+            #expect(try eventually { try server.client().metric("etcd_server_proposals_pending") == 1 })
+        }
+        for (_, response) in try write.awaitResponses(within: 30) { #expect(response.isSuccess, "\(response.text)") }
     }
 
     @Test func frozenLeaderThatTheQuorumNeedsKeepsServingReadsAndKeepAlives() throws {
@@ -136,7 +187,7 @@ struct SickMemberTests {
     func memberAnswersAheadOfItsLogAndFlushesOnlyBehindIt(leads: Bool) throws {
         let testDir = try TestDirectory()
         let disk = try FreezableDisk(testDir("disk"))
-        // The member stays in service for two of these, and a leader may need one to stop.
+        // A leader keeps its role for two of these, and may need one to stop.
         let cluster = try LocalCluster(names, in: testDir, flags: ["--election-timeout", "10000"])
         let slow = try cluster["a"]
         slow.flags += ["--wal-dir", disk.path + "/wal"]

@@ -10,7 +10,7 @@ struct DiskTests {
         // The WAL of `log.db` is preallocated to its full size at start-up.
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 44)
         let ledger = Ledger()
-        let server = try Server(disk.path + "/data")
+        let server = try Server(disk.path + "/data", flags: SmallDisk.withoutQuota)
         let pid = server.child.pid
         #expect(try server.client().put("/before", "1").isSuccess)
         for round in 1...2 {
@@ -81,7 +81,8 @@ struct DiskTests {
     func fullDiskEndsBackupAndDefragmentation() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 400)
-        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "1", "--history-retention", "0"])
+        let server = try Server(
+            disk.path + "/data", flags: ["--v2-max-events", "1", "--history-retention", "0"] + SmallDisk.withoutQuota)
         let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
         let savedPages = { Files.names(server.directory + "/member/transfer") }
         for number in 0..<20 { try #require(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }

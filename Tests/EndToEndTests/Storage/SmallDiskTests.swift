@@ -22,7 +22,7 @@ struct SmallDiskTests {
     func deletionThatDoesNotFitIsRejected() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 26)
-        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"])
+        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"] + SmallDisk.withoutQuota)
         let client = V3JSONClient(port: server.port)
         func key(_ number: Int) -> String { V3JSONClient.base64("/k/\(100_000 + number)" + String(repeating: "k", count: 140)) }
         for start in stride(from: 0, to: 30_000, by: 125) {

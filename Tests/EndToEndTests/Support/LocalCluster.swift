@@ -93,6 +93,11 @@ final class LocalCluster {
             try client().files(key, "recursive=true&quorum=true")
         }
 
+        /// Whether the member closes the connection of a request for keys, while it answers probes.
+        var looksDead: Bool {
+            (try? client().get("/")) == nil && (try? client().request("GET", "/livez").status) == 200
+        }
+
         var isLeader: Bool {
             let response = try? client(timeoutSeconds: 2).request("GET", "/v2/stats/self")
             return response?.text.contains("\"state\":\"StateLeader\"") == true

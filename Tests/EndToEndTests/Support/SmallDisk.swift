@@ -4,6 +4,9 @@ import Testing
 
 /// A small tmpfs file system, unmounted on deinit.
 final class SmallDisk: Sendable {
+    /// Flags with which writes reach the end of the disk, instead of racing with the NOSPACE alarm.
+    static let withoutQuota = ["--quota-backend-bytes=-1"]
+
     let path: String
 
     /// Returns nil if the tests are not allowed to mount file systems.

@@ -1,3 +1,4 @@
+import Raft
 import Testing
 
 @testable import ReplicaCore
@@ -41,6 +42,18 @@ struct QuotaAlarmTests {
         var quota = Quota(maxBytes: 1600, isStrict: true)
         #expect(quota.requiredAlarmState(inUse: 0, isRaised: true) == nil)
         #expect(quota.requiredAlarmState(inUse: 1601, isRaised: false) == true)
+    }
+
+    @Test(
+        arguments: [
+            ([5], 5), ([5, 90], 5), ([90, 5, 70], 70), ([5, 7, 0], 7), ([5, 0, 0], .max), ([1, 2, 30, 40, 50], 30),
+        ] as [([UInt64], UInt64)])
+    func derivedQuotaIsWhatAQuorumOfDisksHolds(disks: [UInt64], quota: UInt64) {
+        var capacities = DiskCapacities()
+        let voters = disks.indices.map { MemberID(UInt64($0 + 1)) }
+        for (voter, bytes) in zip(voters, disks) { capacities.record(bytes, of: voter) }
+        capacities.record(1, of: MemberID(99))
+        #expect(capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)])) == quota)
     }
 
     @Test("Without a quota, the alarm is never changed")

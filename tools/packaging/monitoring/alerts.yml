@@ -75,7 +75,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The member rejects writes, for example because its disk is full or hangs. Run etclitectl endpoint status.
+          summary: The member has a fault, such as a disk that is full or hangs. Run etclitectl endpoint status.
       - alert: EtcliteAlarm
         expr: max by (job, instance) (etclite_alarms) > 0
         for: 1m

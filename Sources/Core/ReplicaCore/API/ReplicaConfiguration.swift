@@ -62,8 +62,10 @@ package struct ReplicaConfiguration: Sendable {
     package var maxWatchRevisionBytes = 128 << 20
     /// Whether this member, as the leader, writes the remaining TTLs of leases to the log.
     package var checkpointsLeases = false
-    /// The size in use above which the store may not grow; 0 disables the quota.
+    /// The size in use above which the store may not grow; 0 if the operator has set none.
     package var quotaBytes: UInt64 = 0
+    /// Whether the disks set the quota instead (`DiskCapacities`).
+    package var derivesQuota = false
     /// Whether the NOSPACE alarm stays until an operator disarms it.
     package var hasStrictAlarms = false
     /// `--initial-corrupt-check`: verify the state hash and compare it with the peers' before serving.

@@ -69,6 +69,10 @@ package enum ReplicaLogEvent: Sendable {
     /// The directory, or an open file in it, was removed or replaced.
     case filesRemoved(String)
     case diskHangs(WrittenFile)
+    case leftService
+    case returnedToService
+    /// This member proposes the NOSPACE alarm, at a quota that the disks have set.
+    case storeFillsDisks(quotaBytes: UInt64)
     case lagging
     case unheard
     /// This member does its job again.

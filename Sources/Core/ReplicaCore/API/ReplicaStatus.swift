@@ -22,9 +22,9 @@ package struct ReplicaStatus: Sendable {
     /// The reason why this member cannot do its job, if any, such as a full or hanging disk.
     package var fault: Unavailable?
 
-    /// Whether this member sends its clients to the others because of `fault`.
+    /// Whether this member looks dead to its clients, so that they move to the others.
     package var isOutOfService = false
-    /// Whether this member sends even serializable reads to the others.
+    /// Whether this member may lack writes that it has answered, and so shows its state to no operator either.
     package var rejectsReads = false
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     package var clusterVersion = ""

@@ -17,7 +17,7 @@ package enum Unavailable: Error, Equatable, Sendable {
     case filesRemoved
     /// A write to this file has not returned for a long time.
     case diskHangs(WrittenFile)
-    /// This member syncs or applies entries far later than the others.
+    /// This member applies entries far later than the others.
     case lagging
     /// This member hears the leader, but the leader does not hear it.
     case unheard
@@ -33,7 +33,8 @@ package enum Unavailable: Error, Equatable, Sendable {
     case failed(String)
 
     /// The response to a v2 write under a NOSPACE alarm.
-    static let quotaExceeded = Unavailable.failed("database space exceeded; delete keys or raise --quota-backend-bytes")
+    static let quotaExceeded = Unavailable.failed(
+        "database space exceeded; delete keys, free disk space or raise --quota-backend-bytes")
 }
 
 /// Identifies a pending proposal, read or backup.

@@ -6,6 +6,9 @@ package final class Alarms: ReplicaComponent {
     private let membership: Membership
     private let changes: MemberChanges
     private var quota: Quota
+    private var capacities = DiskCapacities()
+    /// Whether this member's NOSPACE alarm was raised at the last look.
+    private var wasRaised = false
 
     init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
         self.context = context
@@ -15,6 +18,17 @@ package final class Alarms: ReplicaComponent {
     }
 
     package var active: [MemberAlarm] { membership.state.alarms }
+
+    /// The size in use above which the store may not grow; 0 if there is no limit.
+    package var quotaBytes: UInt64 { quota.maxBytes }
+
+    func recordCapacity(_ bytes: UInt64, of member: MemberID) { capacities.record(bytes, of: member) }
+
+    func updateQuota() {
+        guard context.configuration.derivesQuota else { return }
+        capacities.record(files.capacityBytes ?? 0, of: context.id)
+        quota.maxBytes = capacities.quota(in: raft.configuration)
+    }
 
     /// Returns false, and raises the NOSPACE alarm, if the store would exceed the quota.
     ///
@@ -42,11 +56,17 @@ package final class Alarms: ReplicaComponent {
 
     /// Raises or clears this member's NOSPACE alarm if necessary.
     func updateQuotaAlarm() {
-        guard !disk.isStopping, raft.leader != .none else { return }
-        let (inUse, wasRaised) = (
-            stateQueue.storeBytes.inUse, active.contains(MemberAlarm(member: context.id.value, kind: .noSpace))
-        )
-        guard let isRaised = quota.requiredAlarmState(inUse: inUse, isRaised: wasRaised) else { return }
-        changes.propose(.alarm(context.id, .noSpace, isRaised: isRaised)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
+        guard disk.writeRejection() == nil, raft.leader != .none else { return }
+        let isRaised = active.contains(MemberAlarm(member: context.id.value, kind: .noSpace))
+        if exchange(&wasRaised, with: isRaised), !isRaised { files.hasRaisedAlarm = false }
+        let isDerived = context.configuration.derivesQuota
+        // An operator may raise the alarm to stop all writes.
+        if isDerived, isRaised, !files.hasRaisedAlarm { return }
+        guard let raises = quota.requiredAlarmState(inUse: stateQueue.storeBytes.inUse, isRaised: isRaised) else { return }
+        if isDerived, raises {
+            files.hasRaisedAlarm = true
+            logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes))
+        }
+        changes.propose(.alarm(context.id, .noSpace, isRaised: raises)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
     }
 }

@@ -1,4 +1,5 @@
 import Codec
+import Raft
 
 /// A change of the disk state that should be logged.
 enum DiskStateChange: Equatable {
@@ -22,10 +23,10 @@ final class DiskState {
     var isSuspect = false
     /// Whether this member has not caught up since it started. It may then lack entries that it had applied and answered.
     var mayBeBehindItself = false
-    /// Whether this member has a fault and the others can do without it. It then sends its clients to them.
+    /// Whether this member cannot answer in time, and the others are a quorum that can. It then looks dead to its clients.
     var isOutOfService = false
-    /// Whether it is out of service, and its apply thread has stopped answering too.
-    var areReadsBlocked = false
+    /// As `RaftCore` was last told.
+    var space = DiskSpace.free
     /// The reason why no flush will end soon, if any.
     var flushStall: Unavailable?
     /// The faults that `HealthCheck` has found.
@@ -40,9 +41,9 @@ final class DiskState {
     init(isQuarantined: Bool) { self.isQuarantined = isQuarantined }
 
     var isStopping: Bool { stage == .stopping }
-    var logStall: Unavailable? { reportedStall(of: .log) ?? (findings.log == .responsive ? nil : .diskHangs(.log)) }
-    var stateStall: Unavailable? { reportedStall(of: .state) ?? (findings.state == .responsive ? nil : .diskHangs(.state)) }
-    /// Whether a file cannot be written. All causes are handled alike.
+    var logStall: Unavailable? { reportedStall(of: .log) ?? (findings.isLogHanging ? .diskHangs(.log) : nil) }
+    var stateStall: Unavailable? { reportedStall(of: .state) ?? (findings.isStateHanging ? .diskHangs(.state) : nil) }
+    /// Whether a file cannot be written.
     var isStalled: Bool { logStall != nil || stateStall != nil }
     /// Whether a leader may append the expiry of keys and leases. If only its state's disk hangs, the others still apply that.
     var canExpire: Bool { logStall == nil && stalls[.state] == nil }
@@ -72,7 +73,7 @@ final class DiskState {
         return .recovered
     }
 
-    private static let settleNanoseconds: Int64 = 2_000_000_000
+    static let settleNanoseconds: Int64 = 2_000_000_000
 
     /// Returns true periodically while the disk is writable. The caller then creates the ballast file, which allows a start on a
     /// full disk, if it is missing.
@@ -82,15 +83,18 @@ final class DiskState {
         return true
     }
 
+    /// The error with which a write to a file has failed, if any. A disk that only hangs may answer at any moment.
+    var writeFailure: Unavailable? { reportedStall(of: .log) ?? reportedStall(of: .state) }
+
     /// Returns the reason to reject a new write, if any.
-    func writeRejection() -> Unavailable? { linearizableRejection ?? fault }
+    func writeRejection() -> Unavailable? { readRejection ?? writeFailure }
 
-    /// The reason to reject a linearizable read, a watch or a lease request, if any.
-    var linearizableRejection: Unavailable? { readRejection ?? (isOutOfService ? .servedByOthers : nil) }
+    /// The reason to reject a read, a watch or a lease request, if any.
+    var readRejection: Unavailable? { stateRejection ?? (isOutOfService ? .servedByOthers : nil) }
 
-    /// The reason to reject even a serializable read, if any.
-    var readRejection: Unavailable? {
-        isStopping ? .stopped : isQuarantined ? .corrupt : mayBeBehindItself || areReadsBlocked ? .servedByOthers : nil
+    /// The reason not to show the state even to an operator, if any.
+    var stateRejection: Unavailable? {
+        isStopping ? .stopped : isQuarantined ? .corrupt : mayBeBehindItself ? .servedByOthers : nil
     }
 
     func reportedStall(of file: WrittenFile) -> Unavailable? {

@@ -7,22 +7,15 @@ import Raft
 /// A member is compared with the other voters, so that none is singled out when all are slow. Times are milliseconds for which the
 /// process has run; its own pause is no evidence against a disk or a peer. See "A sick member" in docs/architecture/raft.md.
 struct HealthCheck {
-    enum DiskFinding {
-        case responsive
-        /// It has not answered for a request timeout, but too few others are known to do better.
-        case hanging
-        /// It hangs, and the disks of the others do not.
-        case hangingAlone
-    }
-
     struct Findings: Equatable {
-        var log = DiskFinding.responsive
-        var state = DiskFinding.responsive
+        /// Whether the disk has not answered for a request timeout.
+        var isLogHanging = false
+        var isStateHanging = false
+        /// Whether the log's disk is so slow that another member should lead, and the others can elect one.
+        var isLogSlow = false
+        /// Whether requests cannot be answered in time for this reason, while the others are a quorum that can answer them.
         var isLagging = false
         var isUnheard = false
-
-        /// Whether the others do better than this member.
-        var isOutlier: Bool { log == .hangingAlone || state == .hangingAlone || isLagging || isUnheard }
     }
 
     /// This member at one tick.
@@ -30,8 +23,7 @@ struct HealthCheck {
         var log = DiskSample()
         var state = DiskSample()
         var commit: Index = 0
-        /// The last entry that is both durable and applied.
-        var completed: Index = 0
+        var applied: Index = 0
         var leader = MemberID.none
     }
 
@@ -50,10 +42,7 @@ struct HealthCheck {
     private var log = Disk()
     private var state = Disk()
     private var commit: Index = 0
-    /// Whether an entry has been committed during the present wait for the state's disk. Only that shows that the logs of a quorum
-    /// still work: in an idle cluster the reports describe old syncs, and this member's log may hang unnoticed.
-    private var hasCommittedDuringWait = false
-    /// The commit index at each recent tick, until it is completed.
+    /// The commit index at each recent tick, until it is applied.
     private var backlog = Deque<(commit: Index, time: Int64)>()
     /// From the first to the last of the leader's consecutive reports that it does not hear this member. Silence does not extend it.
     private var unheard: (first: Int64, last: Int64)?
@@ -63,10 +52,8 @@ struct HealthCheck {
     private let timeout: Int64
     private let requestTimeout: Int64
 
-    /// One call is compared with one call of the others.
-    private static let waitFactor: Int64 = 4
-    /// An entry may wait for the commit before it, the syncs of a checkpoint, and its own commit.
-    private static let lagFactor: Int64 = 8
+    /// A delay stands out if it exceeds that of the others this many times.
+    private static let factor: Int64 = 4
     /// Two ticks. A longer interval is a pause of the process.
     private static let maxInterval: Int64 = 500
     /// Over 15 minutes of ticks, which exceeds every limit.
@@ -77,10 +64,13 @@ struct HealthCheck {
         requestTimeout = configuration.requestTimeoutNanoseconds / 1_000_000
     }
 
+    /// The time for an election. A report is valid for as long, and a leader waits as long for its disk.
+    private var patience: Int64 { 2 * timeout }
+
     private var lag: Int64 { now - (backlog.first?.time ?? now) }
 
     /// Whether the others have had the time for an election, and have not won it.
-    var isElectionOverdue: Bool { now - lastKnewLeader >= 2 * timeout }
+    var isElectionOverdue: Bool { now - lastKnewLeader >= patience }
 
     mutating func receive(_ report: HealthReport, from member: MemberID) {
         peers.removeAll { $0.id == member }
@@ -90,10 +80,9 @@ struct HealthCheck {
     mutating func observe(_ observed: Observation, after interval: Int64) {
         let elapsed = min(interval, Self.maxInterval)
         now += elapsed
-        hasCommittedDuringWait = state.wait > 0 && (hasCommittedDuringWait || observed.commit > commit)
         log.update(observed.log, after: elapsed)
         state.update(observed.state, after: elapsed)
-        peers.removeAll { [oldest = now - 2 * timeout] in $0.time < oldest }
+        peers.removeAll { [oldest = now - patience] in $0.time < oldest }
         let leader = peers.first { $0.id == observed.leader }
         if let leader, !leader.report.hearsReceiver {
             unheard = (unheard?.first ?? leader.time, leader.time)
@@ -106,47 +95,33 @@ struct HealthCheck {
         // A lost peer's commit index is forgotten with its report. This member may be the only one that can succeed it.
         let target = peers.reduce(commit) { max($0, $1.report.commit) }
         backlog.append((target, now))
-        while let first = backlog.first, min(first.commit, target) <= observed.completed || backlog.count > Self.maxBacklog {
+        while let first = backlog.first, min(first.commit, target) <= observed.applied || backlog.count > Self.maxBacklog {
             backlog.removeFirst()
         }
     }
 
-    /// The recent reports of the other voters that can write their logs.
-    private func voters(of configuration: Configuration) -> [HealthReport] {
-        peers.filter { $0.report.canWriteLog && configuration.voters.contains($0.id) }.map(\.report)
+    /// Whether the other voters that serve clients, and whose reports meet the condition, are a quorum.
+    func areOthersQuorum(in configuration: Configuration, where isMet: (HealthReport) -> Bool = { _ in true }) -> Bool {
+        let others = peers.filter { $0.report.isServing && configuration.voters.contains($0.id) && isMet($0.report) }
+        // Entries that are committed without this member show a leader that it does not hear.
+        let hasHiddenLeader = lastKnewLeader < now && others.contains { $0.report.commit > commit }
+        return others.count + (hasHiddenLeader ? 1 : 0) >= configuration.quorum
     }
 
-    /// Whether another voter can serve the clients if this member cannot write the file. Without its state, a member still counts
-    /// towards the quorum.
-    func canOthersServe(without file: WrittenFile, in configuration: Configuration) -> Bool {
-        let others = voters(of: configuration)
-        return others.contains(where: \.isServing) && (file == .state || others.count >= configuration.quorum)
-    }
-
-    /// - Parameter isOutOfService: Lowers the limit for the lag, so that a member does not return just below it.
+    /// - Parameter isOutOfService: Lowers the limit for a delay, so that a member does not return just below it.
     func findings(in configuration: Configuration, isOutOfService: Bool) -> Findings {
-        /// Whether `value` reaches the limit, and exceeds a multiple of the delay in the fastest quorum of the others.
-        func standsOut(_ value: Int64, limit: Int64, factor: Int64, among delays: [UInt32]) -> Bool {
-            guard value >= limit, let usual = delays.sorted().prefix(configuration.quorum).last else { return false }
-            return value > factor * Int64(usual)
+        func standsOut(_ delay: Int64, from other: (HealthReport) -> UInt32) -> Bool {
+            areOthersQuorum(in: configuration) { delay > Self.factor * Int64(other($0)) }
         }
-        func finding(_ file: WrittenFile, wait: Int64, among delays: [UInt32]) -> DiskFinding {
-            let isAlone = standsOut(wait, limit: 2 * timeout, factor: Self.waitFactor, among: delays)
-            let isReplaceable =
-                file == .log || hasCommittedDuringWait
-                ? canOthersServe(without: file, in: configuration)
-                : wait >= requestTimeout && canOthersServe(without: .log, in: configuration)
-            if isAlone, isReplaceable { return .hangingAlone }
-            return wait >= requestTimeout ? .hanging : .responsive
+        func isTooLong(_ delay: Int64) -> Bool {
+            delay >= (isOutOfService ? timeout : requestTimeout) && standsOut(delay, from: \.lagMilliseconds)
         }
-        let others = voters(of: configuration)
-        let serving = others.filter(\.isServing)
         var findings = Findings()
-        findings.log = finding(.log, wait: log.wait, among: others.map(\.logMilliseconds))
-        findings.state = finding(.state, wait: state.wait, among: serving.map { max($0.logMilliseconds, $0.stateMilliseconds) })
-        let lags = serving.map { max($0.logMilliseconds, $0.stateMilliseconds, $0.lagMilliseconds) }
-        findings.isLagging = standsOut(lag, limit: (isOutOfService ? 1 : 3) * timeout, factor: Self.lagFactor, among: lags)
-        if let unheard { findings.isUnheard = unheard.last - unheard.first >= timeout }
+        findings.isLogHanging = log.wait >= requestTimeout
+        findings.isStateHanging = state.wait >= requestTimeout
+        findings.isLogSlow = log.wait >= patience && standsOut(log.wait, from: \.logMilliseconds)
+        findings.isLagging = isTooLong(lag)
+        if let unheard { findings.isUnheard = isTooLong(unheard.last - unheard.first) }
         return findings
     }
 
@@ -155,7 +130,7 @@ struct HealthCheck {
         report.isServing = isServing
         report.canWriteLog = canWriteLog
         // A member that has just started has not waited for a report yet.
-        report.hearsReceiver = now <= 2 * timeout || peers.contains { $0.id == member }
+        report.hearsReceiver = now <= patience || peers.contains { $0.id == member }
         report.commit = commit
         report.logMilliseconds = log.delay
         report.stateMilliseconds = state.delay

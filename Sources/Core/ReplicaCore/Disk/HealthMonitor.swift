@@ -1,46 +1,49 @@
 import Codec
 import Raft
 
-/// Acts on the faults of this member, whatever their cause: fails the requests that would wait for it, takes the member out of
-/// service while the others can do without it, and tells the operator, the machine and the peers.
+/// Acts on the faults of this member: hands over the leadership, takes the member out of service while only the others can answer
+/// in time, and tells the operator, the machine and the peers.
 final class HealthMonitor: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
     private let clients: ClientRequests
     private let startup: Startup
+    private let alarms: Alarms
     private var check: HealthCheck
     /// Monotonic nanoseconds.
     private var lastTick: Int64
-    private var lastDigests: Int64
-    private var hadFault = false
+    /// Until then, a write failure that has ended keeps the member out of service. A nearly full disk fails now and then.
+    private var failureSettles = Int64.min
+    /// By then, the clients that were sent away have connected to the others.
+    private var clientsMoved = Int64.min
+    private var rejectsWrites = false
     private var wasStalled = false
-    /// As the machine knows it.
-    private var space = DiskSpace.free
 
     /// The replica ticks more often while it fails many requests.
     private static let minTickNanoseconds: Int64 = 200_000_000
 
-    init(_ context: ReplicaContext, _ pipeline: CommitPipeline, _ clients: ClientRequests, _ startup: Startup) {
+    init(_ context: ReplicaContext, _ pipeline: CommitPipeline, _ clients: ClientRequests, _ startup: Startup, _ alarms: Alarms) {
         self.context = context
         self.pipeline = pipeline
         self.clients = clients
         self.startup = startup
+        self.alarms = alarms
         check = HealthCheck(context.configuration)
         lastTick = context.host.timers.monotonic
-        lastDigests = lastTick
     }
 
     /// Passes on the digests that the apply thread returns at each tick. The peers must not wait for the archiver of a member with
     /// a fault, which may be unable to say so itself.
     func handleDigests(_ digests: [StateDigest]) {
-        lastDigests = timers.monotonic
         var reports = files.archiveReports
-        for slot in reports.indices where hadFault { reports[slot].isAvailable = false }
+        for slot in reports.indices where disk.fault != nil { reports[slot].isAvailable = false }
         raft.step(.digests(digests, archives: reports))
     }
 
     func receive(_ report: HealthReport, from member: MemberID) {
-        if member != context.id, raft.configuration.contains(member) { check.receive(report, from: member) }
+        guard member != context.id, raft.configuration.contains(member) else { return }
+        check.receive(report, from: member)
+        alarms.recordCapacity(report.capacityBytes, of: member)
     }
 
     /// - Parameter stall: Nil if the stall has ended.
@@ -54,15 +57,16 @@ final class HealthMonitor: ReplicaComponent {
         guard now - lastTick >= Self.minTickNanoseconds else { return }
         let observed = HealthCheck.Observation(
             log: context.host.log.sampleLogDisk(), state: stateQueue.sampleStateDisk(), commit: raft.committed,
-            completed: min(raft.durablyCommitted, raft.applied.index), leader: raft.leader)
+            applied: raft.applied.index, leader: raft.leader)
         check.observe(observed, after: (now - lastTick) / 1_000_000)
         lastTick = now
         update()
         if exchange(&wasStalled, with: disk.isStalled), !disk.isStalled { network.broadcastDiskSpaceAvailable() }
-        let isServing = !hadFault && !disk.isQuarantined && startup.hasCaughtUp
+        let isServing = disk.fault == nil && !disk.isOutOfService && !disk.isQuarantined && startup.hasCaughtUp
         for peer in raft.configuration.voters + raft.configuration.learners where peer != context.id && network.isConnected(peer)
         {
-            let report = check.report(for: peer, isServing: isServing, canWriteLog: disk.logStall == nil)
+            var report = check.report(for: peer, isServing: isServing, canWriteLog: disk.logStall == nil)
+            report.capacityBytes = files.capacityBytes ?? 0
             network.send(.health(from: context.id, to: peer, report))
         }
         files.refresh(createsBallast: disk.shouldCheckBallast(at: now))
@@ -72,48 +76,57 @@ final class HealthMonitor: ReplicaComponent {
         disk.findings = check.findings(in: raft.configuration, isOutOfService: disk.isOutOfService)
         // A member that is starting is expected to lag, and has no clients.
         if !startup.hasCaughtUp { disk.findings.isLagging = false }
-        updateRequests()
+        if disk.writeFailure != nil { failureSettles = timers.monotonic + DiskState.settleNanoseconds }
+        updateService()
+        updateWrites()
         updateFlushStall()
-        if space != requiredSpace {
-            space = requiredSpace
-            raft.step(.disk(space))
+        if disk.space != requiredSpace {
+            disk.space = requiredSpace
+            raft.step(.disk(disk.space))
         }
         logChange()
     }
 
+    private var areOthersQuorum: Bool { check.areOthersQuorum(in: raft.configuration) }
+
+    /// A disk that hangs is no reason by itself: the member answers from memory until that is full, and then it lags.
     private var shouldLeaveService: Bool {
-        if disk.findings.isOutlier { return true }
-        let file: WrittenFile = disk.logStall == nil ? .state : .log
-        return disk.reportedStall(of: file) != nil && check.canOthersServe(without: file, in: raft.configuration)
+        disk.findings.isLagging || disk.findings.isUnheard || timers.monotonic < failureSettles && areOthersQuorum
     }
 
-    /// A leader whose disk is no worse than the others keeps its role, because no election could succeed.
+    /// A leader that every quorum needs keeps its role however slow it is, because no other leader could do better.
     private var requiredSpace: DiskSpace {
+        // Watches that require a leader fail if they move during an election.
+        if timers.monotonic < clientsMoved, !disk.isStopping { return disk.space }
+        // The writes in flight need further entries. No new one is accepted, so they end within a request timeout.
+        if disk.writeFailure != nil, clients.proposals.count > 0 { return disk.space }
         if disk.reportedStall(of: .log) != nil { return .full }
-        if disk.logStall != nil, disk.isOutOfService || !raft.isLeading { return .full }
+        if disk.findings.isLogHanging, !raft.isLeading { return .logOnly }
         // This member may have the longest log. It then has to win, and pass its entries on before it hands over.
         if check.isElectionOverdue, !raft.isSingleVoter { return .free }
-        return disk.isOutOfService || disk.reportedStall(of: .state) != nil ? .logOnly : .free
+        if disk.writeFailure != nil || disk.isOutOfService { return .logOnly }
+        return disk.findings.isLogSlow || disk.findings.isStateHanging && areOthersQuorum ? .logOnly : .free
     }
 
-    private func updateRequests() {
-        if let fault = disk.fault, !hadFault {
-            // These writes may still be applied, but their clients should not have to wait for that.
-            let failed = clients.proposals.failAll(fault)
-            metrics.counters.proposalsFailed += UInt64(failed.count)
-            raft.step(.abandoned(failed))
-        }
-        hadFault = disk.fault != nil
-        let wasOutOfService = disk.isOutOfService
-        disk.isOutOfService = shouldLeaveService
-        disk.areReadsBlocked = disk.isOutOfService && timers.monotonic - lastDigests > context.requestTimeout
-        if disk.areReadsBlocked { clients.reads.failAll(.servedByOthers) }
+    private func updateService() {
+        guard disk.isOutOfService != shouldLeaveService else { return }
+        disk.isOutOfService.toggle()
+        logEvent(disk.isOutOfService ? .leftService : .returnedToService)
         guard disk.isOutOfService else { return }
-        if !wasOutOfService { clients.leases.failAll(.servedByOthers) }
-        // A leader first gets a tick to hand over. Watches that require a leader fail if they move during the election.
-        guard wasOutOfService || !raft.isLeading else { return }
+        clientsMoved = timers.monotonic + Self.minTickNanoseconds
+        clients.reads.failAll(.servedByOthers)
+        clients.leases.failAll(.servedByOthers)
         clients.v2Watches.endAll()
         clients.v3Watches.endAll(.servedByOthers)
+    }
+
+    /// Fails the writes in flight if they need this member's files. They may still be applied when the fault ends.
+    private func updateWrites() {
+        let failure = disk.isOutOfService ? nil : disk.writeFailure
+        guard !exchange(&rejectsWrites, with: failure != nil), let failure else { return }
+        let failed = clients.proposals.failAll(failure)
+        metrics.counters.proposalsFailed += UInt64(failed.count)
+        raft.step(.abandoned(failed))
     }
 
     private func updateFlushStall() {

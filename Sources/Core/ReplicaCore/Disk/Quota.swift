@@ -1,7 +1,7 @@
-/// Enforces `--quota-backend-bytes` and decides when to raise and clear this member's NOSPACE alarm.
+/// Enforces the quota and decides when to raise and clear this member's NOSPACE alarm.
 struct Quota {
     /// 0 disables the quota.
-    let maxBytes: UInt64
+    var maxBytes: UInt64
     /// Whether the alarm stays until an operator disarms it, as in etcd (`--strict-alarms`).
     let isStrict: Bool
     /// Whether an alarm change has been proposed and has not completed.

@@ -57,7 +57,7 @@ package final class Leases: ReplicaComponent {
         _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?,
         _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) {
-        if let reason = disk.linearizableRejection { return completion(.failure(reason)) }
+        if let reason = disk.readRejection { return completion(.failure(reason)) }
         let deadline = timers.monotonic + context.requestTimeout
         let number = forwarder.add(lease, renews: renews, keys: keys, deadline: deadline, completion)
         work.perform { attemptRequest(number) }

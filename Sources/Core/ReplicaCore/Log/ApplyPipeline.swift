@@ -10,8 +10,8 @@ import Replication
 ///
 /// Nothing is dispatched while a chunk is being read, because it would overtake the chunk. Nothing is dispatched while the apply
 /// thread has a backlog either. While flushes are stalled, applied changes stay in memory, so only a bounded amount
-/// is dispatched and the rest waits in the log. A single voter is exempt: no other member can serve its clients, and its log does
-/// not grow meanwhile because it rejects writes.
+/// is dispatched and the rest waits in the log. A single voter is exempt: no other member can serve its clients, and the apply
+/// thread has a bound of its own.
 struct ApplyPipeline {
     /// The work that is deferred until the log thread reports a persist request as durable.
     struct AfterPersist {

@@ -82,7 +82,7 @@ final class CommitPipeline: ReplicaComponent {
 
     /// The last entry that may be applied.
     private var applyLimit: Index {
-        disk.logStall == nil ? min(raft.committed, barriers.first?.previous ?? raft.committed) : flushLimit
+        disk.space == .full ? flushLimit : min(raft.committed, barriers.first?.previous ?? raft.committed)
     }
 
     /// Dispatches committed entries to the apply thread, or reads them if they are no longer cached.

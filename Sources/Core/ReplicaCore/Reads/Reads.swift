@@ -68,7 +68,8 @@ package final class Reads: ReplicaComponent {
     /// previous leader, but are not yet known to be. Until its opening entry is applied it uses ReadIndex, which waits for that
     /// entry. A learner may apply and acknowledge a write before the leader does, and so may a member that has just been removed.
     private var isAlone: Bool {
-        !raft.hasPeers && raft.isEstablishedLeader && !hasAppliedPeers && raft.applied.index >= lastSharedIndex
+        !raft.hasPeers && (raft.isEstablishedLeader || raft.isCurrentWithoutDisk) && !hasAppliedPeers
+            && raft.applied.index >= lastSharedIndex
     }
 
     private var hasAppliedPeers: Bool { raft.machine.members.contains { $0.id != context.id && !$0.isRemoved } }
@@ -76,7 +77,7 @@ package final class Reads: ReplicaComponent {
     /// A host that reads on other threads must pass on each change before any reply or event that follows it.
     package var view: ReadView {
         ReadView(
-            revisions: revisions, rejection: disk.readRejection, isLinearizable: disk.linearizableRejection == nil && isAlone)
+            revisions: revisions, rejection: disk.readRejection, isLinearizable: disk.readRejection == nil && isAlone)
     }
 
     // MARK: v2
@@ -97,7 +98,7 @@ package final class Reads: ReplicaComponent {
             completion(result)
             return .completed
         }
-        if let reason = quorum ? disk.linearizableRejection : disk.readRejection {
+        if let reason = disk.readRejection {
             return complete(ReadResult(.unavailable(reason), index: 0))
         }
         if withdrawn.isFull { return complete(ReadResult(.unavailable(.overloaded), index: 0)) }
@@ -152,7 +153,7 @@ package final class Reads: ReplicaComponent {
     /// Completes when everything that was committed before the call is applied on this member.
     @discardableResult
     package func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken {
-        let reason = disk.linearizableRejection
+        let reason = disk.readRejection
         if reason == nil, !isAlone { return requestReadIndex(newNumber(), .barrier(completion)) }
         completion(reason)
         return .completed
@@ -224,22 +225,21 @@ package final class Reads: ReplicaComponent {
     }
 
     func failTimedOut(at now: Int64) {
-        // A member that is out of service may never reach the read index.
-        let late = waiters.removeExpired(at: disk.isOutOfService ? .max : now)
+        let late = waiters.removeExpired(at: now)
         guard !late.isEmpty else { return }
         let connections = network.connections
         metrics.counters.readsFailed += UInt64(late.count)
         for waiter in late {
-            fail(
-                waiter,
-                disk.isOutOfService ? .servedByOthers : raft.timeoutReason(since: waiter.start, at: now, connections: connections)
-            )
+            fail(waiter, raft.timeoutReason(since: waiter.start, at: now, connections: connections))
         }
         raft.step(.readsAbandoned(late.map(\.number)))
     }
 
     func failAll(_ reason: Unavailable) {
-        work.inSlices(waiters.removeAll()) { [unowned self] in fail($0, reason) }
+        work.inSlices(waiters.removeAll()) { [unowned self] waiter in
+            fail(waiter, reason)
+            if !disk.isStopping { raft.step(.readsAbandoned([waiter.number])) }
+        }
         var v2 = exchange(&runningV2, with: [:])
         withdrawn = WithdrawnLookups()
         let result = ReadResult(.unavailable(reason), index: 0)

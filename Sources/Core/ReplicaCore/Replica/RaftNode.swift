@@ -60,6 +60,9 @@ package final class RaftNode {
     /// writes.
     var isEstablishedLeader: Bool { isLeading && (machine.noOpIndex.map { applied.index >= $0 } ?? false) }
 
+    /// Whether this member has no peers, cannot write its log, and has applied all of it. It needs no election to serve reads.
+    var isCurrentWithoutDisk: Bool { disk.space == .full && !hasPeers && applied.index >= machine.core.durable }
+
     /// Passes one event to the machine and executes its effects. Events that result from them are queued, so that persist
     /// requests stay in order.
     func step(_ event: ReplicaEvent) {

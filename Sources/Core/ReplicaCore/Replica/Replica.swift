@@ -60,7 +60,7 @@ package final class Replica: ReplicaComponent {
         startup = Startup(context, membership, proposals, reads)
         let clients = ClientRequests(
             proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches, v3Watches: v3Watches)
-        health = HealthMonitor(context, pipeline, clients, startup)
+        health = HealthMonitor(context, pipeline, clients, startup, alarms)
         quarantine = Quarantine(context, clients)
         peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup, health)
         statistics = Statistics(context, membership, clients)
@@ -145,6 +145,7 @@ package final class Replica: ReplicaComponent {
         proposals.failTimedOut(at: now)
         reads.failTimedOut(at: now)
         snapshots.reportDueFailures(at: now)
+        if raft.isCurrentWithoutDisk { startup.handleCaughtUp() }
         startup.republishIfDue(at: now)
         if startup.hasCaughtUp { files.archive(upTo: raft.applied.index) }
         quarantine.requestDigests()
@@ -152,7 +153,8 @@ package final class Replica: ReplicaComponent {
         expiry.expire()
         leases.maintain(at: now)
         v3Watches.tick(at: now)
-        alarms.updateQuotaAlarm()
+        alarms.updateQuota()
+        if startup.hasCaughtUp { alarms.updateQuotaAlarm() }
     }
 
     /// Executes the effects of one step of `ReplicaMachine`.

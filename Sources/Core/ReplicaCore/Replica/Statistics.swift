@@ -36,8 +36,8 @@ package final class Statistics: ReplicaComponent {
         status.keysIndex = clients.reads.keysIndex
         status.isLeader = raft.isLeading
         status.fault = disk.fault
-        status.isOutOfService = disk.isOutOfService
-        status.rejectsReads = disk.readRejection == .servedByOthers
+        status.isOutOfService = disk.isOutOfService || disk.mayBeBehindItself
+        status.rejectsReads = disk.mayBeBehindItself
         (status.now, status.ttlClockOffset) = (clock.now, clock.ttlClockOffset)
         status.electionTimeoutMilliseconds = context.configuration.electionMilliseconds
         return status

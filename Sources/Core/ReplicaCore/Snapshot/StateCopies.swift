@@ -21,7 +21,7 @@ package final class StateCopies: ReplicaComponent {
 
     package func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken {
         // The flush that a backup needs would never complete.
-        if let reason = disk.flushStall ?? disk.readRejection ?? (disk.isSuspect ? Self.suspectFailure : nil) {
+        if let reason = disk.flushStall ?? disk.stateRejection ?? (disk.isSuspect ? Self.suspectFailure : nil) {
             completion(.failure(reason))
             return .completed
         }

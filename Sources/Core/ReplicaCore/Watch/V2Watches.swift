@@ -47,7 +47,7 @@ package final class V2Watches: ReplicaComponent {
         metrics.counters.watchRequests += 1
         if disk.isStopping {
             sink.ended()
-        } else if let reason = disk.linearizableRejection ?? (withdrawn.isFull ? .overloaded : nil) {
+        } else if let reason = disk.readRejection ?? (withdrawn.isFull ? .overloaded : nil) {
             sink.unavailable(reason)
         } else {
             let lookup = V2WatchLookup(token: token, path: path, isRecursive: recursive, since: since)

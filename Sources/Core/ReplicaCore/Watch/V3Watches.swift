@@ -56,7 +56,7 @@ package final class V3Watches: ReplicaComponent {
     }
 
     package func add(_ watch: MVCCWatch, to token: WatchStreamToken) {
-        if let reason = disk.linearizableRejection { return work.perform { endAll(reason) } }
+        if let reason = disk.readRejection { return work.perform { endAll(reason) } }
         submit(bytes: watch.range.start.count + watch.range.rangeEnd.count) { [self] in
             guard let stream = streams[token.number], stream.watchers[watch.id] == nil else { return }
             let watcher = hub.add(watch, to: stream)

@@ -7,10 +7,7 @@ extension GRPCConnection {
     func beginPlainRequest(
         _ stream: UInt32, _ headers: RequestHeaders, _ fields: [PlainField], isEndOfStream: Bool, for listener: Listener
     ) {
-        if !hasPlainRequest {
-            hasPlainRequest = true
-            updateWritability()
-        }
+        exempt()
         guard let request = PlainRequest(fields, hasBody: !isEndOfStream) else { return writeReset(stream, .protocolError) }
         guard let call = admit(stream, headers, bytes: GRPCLimits.plainRequestOverheadBytes + headers.bytes) else { return }
         if isEndOfStream { call.input = .reported }

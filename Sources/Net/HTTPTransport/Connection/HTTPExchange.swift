@@ -98,12 +98,6 @@ package struct HTTPExchange {
         if isOpen { connection.close() }
     }
 
-    /// Closes a connection that has served an earlier request. Call it before rejecting a request that another server should get.
-    ///
-    /// Patroni and python-etcd move to another server only when a connection fails, and repeat a rejected request for ever. A new
-    /// connection gets the rejection, so that its reason can be seen.
-    package func abortIfReused() { if connection.isReused { abort() } }
-
     /// Calls `body` once, in a later event-loop tick, if the connection closes before the response is complete.
     package func onClose(_ body: @escaping () -> Void) {
         if isOpen { connection.onClose = body }

@@ -218,6 +218,11 @@ package final class Listener {
         for negotiator in handshakes.inProgress.all { negotiator.close() }
     }
 
+    /// Closes the HTTP/1 connections that clients keep between requests: idle ones now, and busy ones after their response.
+    package func drainKeptConnections() {
+        for connection in connections.all where connection.isReused { connection.drain() }
+    }
+
     /// Closes all connections immediately.
     package func close() {
         drain()

@@ -33,6 +33,7 @@ package final class ClientRouter: HTTPResponder {
     /// Nil until the member is ready.
     private var endpoints: ReplicaEndpoints?
     private var context: ServiceContext?
+    private var isOutOfService = false
     private var successor: (any HTTPResponder)?
 
     package init(
@@ -58,6 +59,12 @@ package final class ClientRouter: HTTPResponder {
         self.replica = replica
         health.replica = replica
         metrics.replica = replica
+    }
+
+    /// Makes the member look dead to applications, or ends that. Most clients move to another member only when a connection fails.
+    package func setOutOfService(_ isOut: Bool) {
+        isOutOfService = isOut
+        if isOut { grpc.server?.rejectClients(except: QuarantinePolicy.methods) } else { grpc.server?.acceptClients() }
     }
 
     /// Makes the probes report that the member is alive, but not ready.
@@ -128,6 +135,7 @@ package final class ClientRouter: HTTPResponder {
             guard route.accepts(request.verb) else {
                 return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed)
             }
+            if isOutOfService, route.isForApplications { return exchange.abort() }
             // Browsers ask no permission for a POST, nor for the WebSocket that a GET of the v3 API opens (RFC 6455 §10.2).
             let skipsPreflight = if case .v3 = route { true } else { request.verb == .post }
             if skipsPreflight, !policy.allowsOrigin(of: request) {

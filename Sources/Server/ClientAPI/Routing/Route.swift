@@ -63,6 +63,15 @@ enum Route {
         }
     }
 
+    /// Whether applications use this route, as opposed to probes and operators.
+    var isForApplications: Bool {
+        switch self {
+        case .keys: true
+        case .v3(let path): !QuarantinePolicy.paths.contains { $0.utf8.elementsEqual(path) }
+        default: false
+        }
+    }
+
     /// The value of the `Allow` header.
     var allowed: StaticString {
         switch self {

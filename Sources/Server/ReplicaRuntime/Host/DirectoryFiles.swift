@@ -20,25 +20,25 @@ final class DirectoryFiles: ReplicaFiles {
     /// Nil until the replica starts.
     var threads: ReplicaThreads?
     var isStopping = false
+    var hasRaisedAlarm: Bool
     /// Called with the reason when a copy of the state database has proved to be corrupt.
     var onSuspicion: (String) -> Void = { _ in }
     private let loop: any EventLoop
     private let identity: Identity
-    private let configuration: ReplicaConfiguration
     private let logEvent: @Sendable (ReplicaLogEvent) -> Void
     private let fail: @Sendable (StorageError) -> Never
     /// The manifests of received snapshots by path, until they are installed or removed.
     private var verified: [String: CopyManifest] = [:]
 
     init(
-        _ directory: DataDirectory, _ identity: Identity, _ configuration: ReplicaConfiguration, fileLock: StateFileLock,
+        _ directory: DataDirectory, _ identity: Identity, fileLock: StateFileLock,
         archiveWorker: ArchiveWorker?, loop: any EventLoop,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void, fail: @escaping @Sendable (StorageError) -> Never
     ) {
         self.directory = directory
         survey = DirectorySurvey(directory)
+        hasRaisedAlarm = MarkerFile.noSpace.exists(in: directory)
         self.identity = identity
-        self.configuration = configuration
         self.fileLock = fileLock
         self.archiveWorker = archiveWorker
         self.loop = loop
@@ -57,7 +57,13 @@ final class DirectoryFiles: ReplicaFiles {
         return survey.latest.freeBytes.map { UInt64(max(0, $0 + history - SpaceBudget.headroomBytes)) }
     }
 
-    var storeLimit: StoreLimit { StoreLimit(quotaBytes: configuration.quotaBytes, survey: survey) }
+    var capacityBytes: UInt64? {
+        let facts = survey.latest
+        guard let free = facts.freeBytes else { return nil }
+        // The history gives way to the store.
+        let history = archiveWorker?.status.bytes ?? 0
+        return UInt64(SpaceBudget.capacityBytes(in: free + facts.stateBytes + facts.stateWALBytes + history))
+    }
 
     func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
@@ -181,7 +187,7 @@ final class DirectoryFiles: ReplicaFiles {
         }
     }
 
-    func refresh(createsBallast: Bool) { survey.refresh(createsBallast: createsBallast) }
+    func refresh(createsBallast: Bool) { survey.refresh(createsBallast: createsBallast, hasRaisedAlarm: hasRaisedAlarm) }
 }
 
 extension SnapshotCopy {

@@ -6,6 +6,7 @@ import Synchronization
 final class DirectorySurvey: Sendable {
     struct Facts {
         let stateBytes: Int
+        let stateWALBytes: Int
         /// Nil if it is unknown.
         let freeBytes: Int?
         /// Whether the files from before a healing are still kept.
@@ -13,6 +14,7 @@ final class DirectorySurvey: Sendable {
 
         fileprivate init(_ directory: DataDirectory) {
             stateBytes = FileOperations.size(directory.stateDatabase) ?? 0
+            stateWALBytes = FileOperations.size(directory.stateDatabase + "-wal") ?? 0
             freeBytes = FileOperations.freeBytes(directory.member)
             hasCorruptFiles = FileOperations.exists(CorruptionMarker(in: directory).keptPath)
         }
@@ -31,11 +33,15 @@ final class DirectorySurvey: Sendable {
     var latest: Facts { facts.withLock { $0 } }
 
     /// Does nothing while the previous call is still at work, so a hanging disk costs one thread.
-    func refresh(createsBallast: Bool) {
+    func refresh(createsBallast: Bool, hasRaisedAlarm: Bool) {
         guard !isRefreshing.exchange(true, ordering: .relaxed) else { return }
         BackgroundPool.member.submit { [self] in
             let directory = DataDirectory(path: path)
             if createsBallast, !BallastFile.exists(in: directory) { BallastFile.create(in: directory) }
+            if hasRaisedAlarm != MarkerFile.noSpace.exists(in: directory) {
+                // The next call tries again. Without the marker, the alarm outlasts a restart until it is disarmed, as in etcd.
+                try? hasRaisedAlarm ? MarkerFile.noSpace.create(in: directory) : MarkerFile.noSpace.remove(in: directory)
+            }
             let found = Facts(directory)
             facts.withLock { $0 = found }
             isRefreshing.store(false, ordering: .relaxed)

@@ -19,7 +19,7 @@ package struct ReplicaLink: Sendable {
     /// The operations of the reads on all loops.
     let readCounts: NIOLockedValueBox<MVCCMetrics>
     let threads: ReplicaThreads?
-    let storeLimit: StoreLimit
+    let survey: DirectorySurvey
 }
 
 /// A few of one connection loop's requests, which the replica runs in one piece.

@@ -43,7 +43,7 @@ final class ReplicaLinks {
         let link = ReplicaLink(
             number: ends.count, loop: loop, commands: commands, replies: try LoopQueue(to: loop), view: published,
             tokens: service.replica.accounts.tokens, v2Cache: service.replica.reads.v2Cache,
-            readCounts: readCounts, threads: service.queues.threads, storeLimit: service.files.storeLimit)
+            readCounts: readCounts, threads: service.queues.threads, survey: service.files.survey)
         ends.append(LinkEnd(self, replies: link.replies))
         return link
     }

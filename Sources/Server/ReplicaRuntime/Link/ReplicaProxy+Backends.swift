@@ -29,11 +29,15 @@ extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBacke
     package var isV2AuthEnabled: Bool { view.authStores.v2.isEnabled }
     package var isV3AuthEnabled: Bool { view.authStores.v3.isEnabled }
     package var storeBytes: (total: UInt64, inUse: UInt64) { view.storeBytes }
-    package var maxStoreBytes: UInt64 { link.storeLimit.maxBytes(now: storeBytes.total) }
-    package var freeDiskBytes: UInt64? { link.storeLimit.freeDiskBytes }
+    package var freeDiskBytes: UInt64? { link.survey.latest.freeBytes.map(UInt64.init(clamping:)) }
+
+    package var maxStoreBytes: UInt64 {
+        if (1..<UInt64.max).contains(view.quotaBytes) { return view.quotaBytes }
+        return freeDiskBytes.map { storeBytes.total + $0 } ?? UInt64(Int64.max)
+    }
 
     package func mayGrow(by bytes: Int) -> Bool {
-        let (quota, inUse) = (link.storeLimit.quotaBytes, storeBytes.inUse)
+        let (quota, inUse) = (view.quotaBytes, storeBytes.inUse)
         if quota == 0 || inUse + UInt64(max(0, bytes)) <= quota { return true }
         // The replica decides whether to raise the alarm.
         send { _ = $0.replica.alarms.mayGrow(by: bytes, inUse: inUse) }

@@ -10,6 +10,8 @@ import V2Store
 /// view, which changes only in `withLatestView`, and so never in the middle of a handler.
 package final class ReplicaProxy {
     package var onAuthChange: (() -> Void)?
+    /// Receives each new value of `ReplicaStatus.isOutOfService`, before the errors that it causes are delivered.
+    package var onServiceChange: ((Bool) -> Void)?
 
     let link: ReplicaLink
     let watches = ProxiedWatches()
@@ -102,6 +104,7 @@ package final class ReplicaProxy {
         let old = view
         view = new
         if new.authVersion != old.authVersion { onAuthChange?() }
+        if new.status.isOutOfService != old.status.isOutOfService { onServiceChange?(new.status.isOutOfService) }
         reads.pending.handleNewView()
     }
 

@@ -18,6 +18,7 @@ final class ReplicaView: Sendable {
     let isLearner: Bool
     let reads: ReadView
     let alarms: [MemberAlarm]
+    let quotaBytes: UInt64
     let isQuarantined: Bool
     let quarantinedMembers: [UInt64]
     let storeBytes: (total: UInt64, inUse: UInt64)
@@ -33,6 +34,7 @@ final class ReplicaView: Sendable {
         reads = replica.reads.view
         isLearner = replica.membership.isLearner
         alarms = replica.alarms.active
+        quotaBytes = replica.alarms.quotaBytes
         isQuarantined = replica.quarantine.isActive
         quarantinedMembers = replica.quarantine.members
         storeBytes = service.queues.storeBytes

@@ -47,7 +47,7 @@ package final class ReplicaService: @unchecked Sendable {
         let scrubber = scrubber ?? Scrubber(directory, interval: 0) { _ in }
         let identity = opened.log.identity
         let files = DirectoryFiles(
-            directory, identity, configuration, fileLock: fileLock, archiveWorker: opened.archiveWorker, loop: loop,
+            directory, identity, fileLock: fileLock, archiveWorker: opened.archiveWorker, loop: loop,
             logEvent: logEvent, fail: fail)
         let queues = WorkerQueues(loop: loop, files: files, requestTimeout: configuration.requestTimeoutNanoseconds)
         let network = PeerConnections(of: identity.member, addresses: PeerAddressRecorder(directory))

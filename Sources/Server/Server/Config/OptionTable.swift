@@ -79,7 +79,7 @@ enum OptionTable {
         Option("max-wals", .unsigned(.uint), "5", .inert, "Maximum number of WAL files to retain."),
         Option(
             "quota-backend-bytes", .signed, "0",
-            "Raise the NOSPACE alarm when the v2 and v3 keys exceed this size in bytes; keys can then only be deleted. 0 disables the quota."
+            "Raise the NOSPACE alarm when the v2 and v3 keys exceed this size in bytes; keys can then only be deleted. 0 derives the quota from the disks, and -1 disables it."
         ),
         Option(
             "snapshot-format", .choice(["etclite", "etcd"]), "etclite",

@@ -38,6 +38,7 @@ extension ServerConfiguration {
         replica.forbidsV2Keys = ["write-only", "gone"].contains(settings.text("v2-deprecation"))
         // As in etcd, a negative quota disables it.
         replica.quotaBytes = UInt64(clamping: settings.signed("quota-backend-bytes"))
+        replica.derivesQuota = settings.signed("quota-backend-bytes") == 0
         replica.hasStrictAlarms = settings.boolean("strict-alarms")
         replica.checksStateAtStart = settings.boolean("initial-corrupt-check")
         replica.checkpointsLeases =

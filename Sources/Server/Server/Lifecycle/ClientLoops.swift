@@ -29,6 +29,11 @@ struct ClientLoops: Sendable {
         fileprivate init(loop: any EventLoop, router: ClientRouter, budget: MemoryBudget) {
             (self.loop, self.router, self.budget) = (loop, router, budget)
         }
+
+        fileprivate func setOutOfService(_ isOut: Bool) {
+            router.setOutOfService(isOut)
+            for listener in listeners where isOut && !listener.limits.isMetricsPort { listener.drainKeptConnections() }
+        }
     }
 
     let group: MultiThreadedEventLoopGroup
@@ -97,6 +102,8 @@ struct ClientLoops: Sendable {
                 let proxy = ReplicaProxy(link)
                 part.value.proxy = proxy
                 part.value.router.attach(proxy)
+                proxy.onServiceChange = part.value.setOutOfService
+                part.value.setOutOfService(proxy.status.isOutOfService)
                 for listener in part.value.listeners { listener.aroundInput = { proxy.withLatestView($0) } }
             }
         }

@@ -183,11 +183,17 @@ final class ReplicaLog: Sendable {
         case .diskHangs(let file):
             let name = file == .log ? "log.db" : "tree.db"
             let advice = "check the device, and whether its file system is frozen"
-            storage.error("the disk of \(name) does not answer: writes are rejected until it does; \(advice)")
+            storage.error("the disk of \(name) does not answer; \(advice)")
         case .lagging:
-            storage.error("this member lags far behind the others, and sends its clients there; check its disk, CPU and network")
+            storage.error("this member lags far behind the others; check its disk, CPU and network")
         case .unheard:
-            storage.error("the leader does not hear this member, which sends its clients away; check the network between them")
+            storage.error("the leader does not hear this member; check the network between them")
+        case .leftService:
+            storage.warning("this member is out of service, and closes its clients' connections; GET /health for the reason")
+        case .returnedToService: storage.notice("this member is in service again")
+        case .storeFillsDisks(let bytes):
+            let advice = "delete keys and run etclitectl compaction, or free disk space"
+            storage.warning("raising the NOSPACE alarm: the disks allow a store of \(bytes) bytes; \(advice)")
         case .recovered: storage.notice("this member has recovered: writes are accepted")
         }
     }

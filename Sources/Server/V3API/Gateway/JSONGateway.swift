@@ -67,7 +67,6 @@ package final class JSONGateway {
     }
 
     private func reject(_ exchange: HTTPExchange, _ error: V3Error) {
-        if error == V3Error(.servedByOthers) { exchange.abortIfReused() }
         exchange.respond(error.code.status, .json, body: error.body(hasCodeLast: hasCodeLast))
     }
 

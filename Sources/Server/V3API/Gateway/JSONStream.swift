@@ -87,7 +87,6 @@ final class JSONStream: ResponseStream {
         if hasEnded { return }
         caller.recordEnd(error)
         close()
-        if !hasSentHeaders, error == V3Error(.servedByOthers) { exchange.abortIfReused() }
         begin(error?.code.status ?? .ok)
         if let error { pending.writeImmutableBuffer(error.line) }
         if pending.readableBytes > 0 { pushPending() }

@@ -142,12 +142,14 @@ package final class Archiver {
 
     private func applyRetention(_ progress: HistoryWriter.Progress, at now: Int64, neededBytes: Int) {
         let free = FileOperations.freeBytes(volume)
+        let otherOwnBytes = otherOwnBytes
+        let capacity = FileOperations.volumeBytes(volume).map(SpaceBudget.capacityBytes) ?? .max
         let taken = free.map {
             recentSpace.record(freeBytes: $0, historyBytes: inventory.bytes, otherOwnBytes: otherOwnBytes, at: now)
         }
         budget = HistoryBudget(
             maxBytes: maxBytes, freeBytes: free, historyBytes: inventory.bytes, neededBytes: neededBytes,
-            recentlyTakenBytes: taken ?? 0)
+            recentlyTakenBytes: taken ?? 0, isFilledByStore: otherOwnBytes > capacity)
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
         baseMaker.enforce(budget, at: now)
         let removed = inventory.applyRetention(

@@ -35,7 +35,7 @@ package struct HistoryBudget: Equatable, Sendable {
     private let maxBytes: Int
     private let recordableBytes: Int
 
-    /// Removing a history of this size would not let a write succeed, which leaves as much free.
+    /// A history of this size does not give way to other programs, which would only take its space too.
     private static let minKeptBytes = SpaceBudget.headroomBytes
 
     /// Enough for the WALs and the Raft log at their smallest (`SpaceBudget`).
@@ -49,7 +49,11 @@ package struct HistoryBudget: Equatable, Sendable {
     ///   - neededBytes: The free space that a backup or a snapshot needs now. It is ignored if removing the history would not
     ///     provide it.
     ///   - recentlyTakenBytes: Space that other programs have only just taken, and may return (`RecentSpace`).
-    package init(maxBytes: Int, freeBytes: Int?, historyBytes: Int, neededBytes: Int = 0, recentlyTakenBytes: Int = 0) {
+    ///   - isFilledByStore: The databases take nearly the whole volume, so only the history can make space for a compaction.
+    package init(
+        maxBytes: Int, freeBytes: Int?, historyBytes: Int, neededBytes: Int = 0, recentlyTakenBytes: Int = 0,
+        isFilledByStore: Bool = false
+    ) {
         func share(of space: Int) -> Int { max(0, min(space / 4, space - Self.minFreeBytes)) }
         let free = min(freeBytes ?? .max, 1 << 60)
         let space = free + historyBytes
@@ -59,7 +63,7 @@ package struct HistoryBudget: Equatable, Sendable {
         diskBytes = min(share(of: space), unneeded)
         allowedBytes = min(maxBytes, diskBytes)
         keptUnarchivedBytes = min(max(lasting, Self.minKeptBytes), unneeded)
-        keptBytes = min(maxBytes, keptUnarchivedBytes)
+        keptBytes = isFilledByStore && free < SpaceBudget.headroomBytes ? 0 : min(maxBytes, keptUnarchivedBytes)
         recordableBytes = max(0, min(lasting, unneeded, free - Self.minFreeBytes / 2))
     }
 

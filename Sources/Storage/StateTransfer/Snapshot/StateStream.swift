@@ -90,7 +90,7 @@ extension CopySource {
             }
             try FileOperations.writeAll(bytes[...], to: file, name: path)
         }
-        guard fdatasync(file) == 0 else { throw FileOperations.makeError("cannot sync \(path)", errno) }
+        guard DiskProgress.sync(file, isDataOnly: true) else { throw FileOperations.makeError("cannot sync \(path)", errno) }
     }
 }
 

@@ -7,6 +7,8 @@ package enum MarkerFile: String, CaseIterable {
     case forced
     /// The running member has found corruption in the log, of which start-up reads only parts.
     case logCorrupt = "log-corrupt"
+    /// This member has raised the NOSPACE alarm because the disks are nearly full, and so may clear it.
+    case noSpace = "nospace"
     /// The directory belongs to `etcliteutl record`. A server would add revisions that the recorded cluster never had.
     case recording
     /// `tree.db` has pages that are neither in use nor free; see `Leftovers`.
@@ -32,6 +34,6 @@ package enum MarkerFile: String, CaseIterable {
 
     /// Marks a copy that keeps the member's identity like its source. The copy has a new log.
     package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
-        for marker in [diverged, forced, recording] where marker.exists(in: source) { try marker.create(in: copy) }
+        for marker in [diverged, forced, noSpace, recording] where marker.exists(in: source) { try marker.create(in: copy) }
     }
 }

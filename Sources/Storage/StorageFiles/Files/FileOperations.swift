@@ -158,8 +158,7 @@ package enum FileOperations {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw .failed("cannot open \(path): \(errorText(errno))") }
         defer { close(descriptor) }
-        ThreadProgress.recordStep()
-        if fsync(descriptor) == 0 { return }
+        if DiskProgress.sync(descriptor, isDataOnly: false) { return }
         let code = errno
         if !isStrict, [EINVAL, ENOTSUP, ENOSYS].contains(code), isDirectory(path) { return }
         throw .failed("fsync of \(path): \(errorText(code))")
@@ -265,7 +264,7 @@ package enum FileOperations {
         guard ThreadPacing.isActive, (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes) else {
             return
         }
-        guard fdatasync(descriptor) == 0 else { throw makeError("cannot sync \(name)", errno) }
+        guard DiskProgress.sync(descriptor, isDataOnly: true) else { throw makeError("cannot sync \(name)", errno) }
         // A copy would displace the database from the kernel's cache.
         posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
         ThreadPacing.pause()

@@ -12,6 +12,13 @@ package struct SpaceBudget: Equatable, Sendable {
     /// Free space that is always left for WAL indexes and for the commits that reclaim space.
     package static let headroomBytes = 4 << 20
 
+    /// The size of the largest store in this much space, and at least 1. The rest takes the writes that are in flight when the
+    /// store is full, the smallest history, and then the WAL of deletions, a compaction and a vacuum.
+    package static func capacityBytes(in space: Int) -> Int {
+        let reserve = max(space / 8, min(3 * headroomBytes, space / 2))
+        return max(1, space - reserve)
+    }
+
     package init(freeBytes: Int) {
         self.freeBytes = freeBytes > 0 ? 1 << (Int.bitWidth - 1 - freeBytes.leadingZeroBitCount) : 0
     }

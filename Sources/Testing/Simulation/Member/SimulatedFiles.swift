@@ -19,6 +19,8 @@ final class SimulatedFiles: ReplicaFiles {
     var memberDirectory: String { loop.host.directory.member }
     var divergenceMarker: String { "diverged" }
     var stateBytes: Int { FileOperations.size(loop.host.directory.stateDatabase) ?? 0 }
+    var capacityBytes: UInt64? { nil }
+    var hasRaisedAlarm = false
     var maxSnapshotBytes: UInt64? { nil }
 
     func recordDivergence() { loop.host.isDiverged = true }

@@ -12,6 +12,8 @@ package enum LastingFault: CaseIterable, Sendable {
     /// The member's messages arrive, but it receives none.
     case deaf
     case pause
+    /// The member is cut off. The others have slow and unequal disks, whose syncs can outlast several election timeouts.
+    case slowMajority
 }
 
 /// Gives a minority of a recovered cluster a fault that does not heal, and requires the rest to do everything.
@@ -25,6 +27,10 @@ struct LivenessTrial {
 
     /// Microseconds for one operation: five election timeouts, and the TTL of a key or a lease.
     private static let bound: UInt64 = 7_000_000
+    /// Microseconds for a sync in a slow majority.
+    private static let slowSyncs: [UInt64] = [0, 500_000, 2_500_000, 3_000_000]
+    /// An election and a write take four syncs one after another, and votes can be split several times.
+    private static let slowBound: UInt64 = 90_000_000
     /// Longer than the operations take together.
     private static let pause: UInt64 = 40_000_000
 
@@ -46,6 +52,8 @@ struct LivenessTrial {
         world.traceEvent("lasting fault: \(fault) \(sick.map(\.id))")
         world.count("lasting faults")
         for host in sick { inject(fault, on: host) }
+        defer { heal() }
+        guard fault != .slowMajority else { return useSlowMajority() }
         useKeys()
         useLease()
         // The second change waits until the leader has applied the first.
@@ -56,13 +64,23 @@ struct LivenessTrial {
                 }
             }
         }
+        let requestTimeout = 5_000_000 + 2000 * world.settings.core.electionMilliseconds
         for host in sick where fault != .pause {
-            complete("the withdrawal of \(host.id)") { _, done in
+            complete("the withdrawal of \(host.id)", within: Self.bound + requestTimeout) { _, done in
                 guard let status = host.member?.replica.statistics.status, !status.isLeader else { return }
                 if status.fault != nil || status.leader == 0 { done() }
             }
         }
-        heal()
+    }
+
+    private func useSlowMajority() {
+        for (host, time) in zip(healthy, world.random.shuffled(Self.slowSyncs)) { host.syncDelay = time }
+        complete("a put in a slow majority", within: Self.slowBound) { replica, done in
+            _ = replica.writes.propose(.operation(.put(PutRequest(key: Array("x0".utf8), value: []))), client: []) {
+                if case .unavailable = $0 {} else { done() }
+            }
+        }
+        for host in healthy { host.syncDelay = 0 }
     }
 
     private func inject(_ fault: LastingFault, on host: SimulatedHost) {
@@ -71,6 +89,7 @@ struct LivenessTrial {
         case .hungState: host.hungFiles = [.state]
         case .mute: for other in world.hosts { world.network.block(from: host.id, to: other.id) }
         case .deaf: for other in world.hosts { world.network.block(from: other.id, to: host.id) }
+        case .slowMajority: world.network.split([host.id], from: world.hosts.map(\.id).filter { $0 != host.id })
         case .pause: host.member?.pausedUntil = world.now + Self.pause
         }
     }
@@ -127,9 +146,11 @@ struct LivenessTrial {
     }
 
     /// Repeats `attempt` on one healthy member until it calls its second argument.
-    private func complete(_ name: String, _ attempt: (Replica, @escaping () -> Void) -> Void) {
+    private func complete(
+        _ name: String, within bound: UInt64 = LivenessTrial.bound, _ attempt: (Replica, @escaping () -> Void) -> Void
+    ) {
         let host = world.random.pick(healthy)
-        let deadline = world.now + Self.bound
+        let deadline = world.now + bound
         var isDone = false
         while !isDone, world.checks.isPassing {
             guard world.now < deadline else {

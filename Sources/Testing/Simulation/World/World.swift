@@ -88,9 +88,10 @@ package final class World {
     func schedule(at moment: UInt64, _ event: SimulationEvent) { time.schedule(at: moment, event) }
 
     func fsyncTime(of member: MemberID, _ random: inout SimulatedRandom) -> UInt64 {
-        if isQuiet { return random.skewed(100...2_000) }
+        let host = hosts[hostIndex(of: member)]
+        if isQuiet { return host.syncDelay + random.skewed(100...2_000) }
         let time = random.skewed(settings.fsync)
-        return hosts[hostIndex(of: member)].isSlow ? time * 20 + 100_000 : time
+        return host.isSlow ? time * 20 + 100_000 : time
     }
 
     func applyTime(_ random: inout SimulatedRandom) -> UInt64 {
@@ -183,6 +184,8 @@ final class SimulatedHost {
     var isFull = false
     /// The files to which no write returns.
     var hungFiles: [WrittenFile] = []
+    /// Microseconds that are added to each sync of the log.
+    var syncDelay: UInt64 = 0
     /// Whether its process must not be started, because its disk is lost or it has left the cluster.
     var isGone = false
     /// Whether a start is scheduled.

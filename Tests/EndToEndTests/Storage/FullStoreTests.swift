@@ -1,0 +1,122 @@
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("A store that fills its disks", .blocking)
+struct FullStoreTests {
+    private let value = String(repeating: "dmFs", count: 65_000)
+
+    private func put(through port: UInt16) throws -> Bool {
+        try HTTPClient(port: port).request("POST", "/v3/kv/put", json: #"{"key":"aw==","value":"\#(value)"}"#).status
+            == 200
+    }
+
+    @discardableResult
+    private func control(_ port: UInt16, _ arguments: String...) throws -> String {
+        let options = ["--endpoints", "http://127.0.0.1:\(port)", "--command-timeout", "60s"]
+        let run = try Run(Program.client, options + arguments, environment: ["ETCDCTL_API": "3"])
+        #expect(run.succeeded, "\(arguments): \(run.text)")
+        return run.text
+    }
+
+    private func fillUntilAlarm(through port: UInt16) throws {
+        let isRaised = try eventually(within: 120) {
+            while try put(through: port) {}
+            return try control(port, "alarm", "list").contains("NOSPACE")
+        }
+        try #require(isRaised)
+    }
+
+    private func compact(through port: UInt16) throws {
+        try control(port, "compaction", "--physical", "\(V3JSONClient(port: port).range("/").revision)")
+    }
+
+    @Test(arguments: [["a"], ["a", "b", "c"]])
+    func usualCureWorksAfterRevisionsHaveFilledTheDisks(names: [String]) throws {
+        let testDir = try TestDirectory()
+        let disks = try names.map { try SmallDisk.mount(testDir("disk-" + $0), megabytes: 32) }
+        defer { extendLifetime(disks) }
+        let directories = Dictionary(uniqueKeysWithValues: zip(names, disks.map { $0.path + "/data" }))
+        let cluster = try LocalCluster(names, in: testDir, directories: directories)
+        try cluster.start()
+        let port = cluster.ports[0]
+        try fillUntilAlarm(through: port)
+        for port in cluster.ports { try control(port, "snapshot", "save", testDir("\(port).db")) }
+        try control(port, "del", "k")
+        try compact(through: port)
+        for port in cluster.ports { try control(port, "defrag") }
+        try control(port, "alarm", "disarm")
+        #expect(try eventually { try put(through: port) })
+        try cluster.stopAndExpectNoViolations()
+    }
+
+    /// As 1.0 leaves it: no free byte, entries that are not flushed, and the smallest history.
+    @Test func directoryThatWasFilledWithoutAQuotaCanBeCompacted() throws {
+        let testDir = try TestDirectory()
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 200)
+        let old = try Server(disk.path + "/data", flags: SmallDisk.withoutQuota + ["--history-max-bytes", "\(4 << 20)"])
+        // Until the volume shrinks, this file keeps the member from giving up its history.
+        try #require(try Run("fallocate", ["-l", "168M", disk.path + "/filler"]).succeeded)
+        while try eventually(within: 5, { try put(through: old.port) }) {}
+        old.kill()
+        Files.remove(disk.path + "/filler")
+        try #require(try Run("mount", ["-o", "remount,size=32m", disk.path]).succeeded)
+
+        let server = try Server(old.directory)
+        try #require(
+            try eventually(within: 60) { try control(server.port, "alarm", "list").contains("NOSPACE") }, "\(server.log)")
+        #expect(try eventually { try server.client().metric("etclite_write_stalled") == 0 })
+        try compact(through: server.port)
+        #expect(try eventually(within: 60) { try put(through: server.port) })
+        extendLifetime(disk)
+    }
+
+    @Test func soleMemberThatCannotWriteItsVoteServesEveryAcknowledgedWrite() throws {
+        try Program.skipUnlessInstalled("clang")
+        let testDir = try TestDirectory()
+        let disk = try FillingDisk(at: "log.db-wal", in: testDir)
+        let server = try Server(testDir("data"))
+        for number in 0..<5 { try #require(try V3JSONClient(port: server.port).put("/\(number)", "1") != nil) }
+        server.kill()
+        try disk.arm()
+        try server.restart(environment: disk.environment)
+        let client = V3JSONClient(port: server.port)
+        #expect(try client.range("/").states.count == 5)
+        #expect(try client.put("/rejected", "1") == nil)
+        disk.freeSpace()
+        #expect(try eventually { try client.put("/after", "1") != nil })
+    }
+
+    @Test func oneSmallDiskRaisesNoAlarm() throws {
+        let testDir = try TestDirectory()
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 12)
+        defer { extendLifetime(disk) }
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: ["a": disk.path + "/data"])
+        try cluster.start()
+        for _ in 0..<80 { try #require(try put(through: cluster["b"].port)) }
+        #expect(try eventually(within: 60) { try cluster["a"].looksDead })
+        #expect(try control(cluster["b"].port, "alarm", "list").isEmpty)
+    }
+
+    @Test func restartedMemberClearsItsOwnAlarmButNotAnOperators() throws {
+        let testDir = try TestDirectory()
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 32)
+        defer { extendLifetime(disk) }
+        let server = try Server(disk.path + "/data")
+        let marker = server.directory + "/member/nospace"
+        try fillUntilAlarm(through: server.port)
+        #expect(eventually { Files.exists(marker) })
+        server.kill()
+        #expect(try Run("mount", ["-o", "remount,size=200m", disk.path]).succeeded)
+        try server.restart()
+        #expect(try eventually { try put(through: server.port) })
+        #expect(eventually { !Files.exists(marker) })
+
+        let client = V3JSONClient(port: server.port)
+        let id = try #require(try client.call("maintenance/status", [:])?["leader"])
+        #expect(try client.call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE", "memberID": id]) != nil)
+        try server.stop()
+        try server.restart()
+        #expect(try !eventually(within: 2) { try put(through: server.port) })
+    }
+}
