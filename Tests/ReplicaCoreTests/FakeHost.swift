@@ -24,7 +24,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var run: UInt64 = 1000
     var isBacklogged = false
     var capacityBytes: UInt64?
-    var hasRaisedAlarm = false
+    var wasShortOfSpace = false
     private(set) var flushLimit: Index = 0
     private(set) var flushStall: Unavailable?
     var pendingBytesAllowed = Int.max

@@ -59,7 +59,9 @@ extension RPC {
         .init(path: "Cluster/MemberPromote")
     }
 
-    package static var alarm: RPC<Etcdserverpb_AlarmRequest, Etcdserverpb_AlarmResponse> { .init(path: "Maintenance/Alarm") }
+    package static var alarm: RPC<Etcdserverpb_AlarmRequest, Etcdserverpb_AlarmResponse> {
+        .init(path: "Maintenance/Alarm", isIdempotent: true)
+    }
     package static var status: RPC<Etcdserverpb_StatusRequest, Etcdserverpb_StatusResponse> {
         .init(path: "Maintenance/Status", isIdempotent: true)
     }

@@ -172,7 +172,7 @@ struct LiveHistoryTests {
     @Test func aFullDiskStillAnswersDuAndSerializableQueries() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 40)
-        let server = try Server(disk.path + "/data")
+        let server = try Server(disk.path + "/data", flags: SmallDisk.withoutQuota)
         let client = V3JSONClient(port: server.port)
         _ = try client.put("/app/a", "1")
         #expect(try InspectOutput(port: server.port, ["history", "/app/a"]).changes() == ["put /app/a - 1"])

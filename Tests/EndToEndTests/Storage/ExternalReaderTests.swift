@@ -100,7 +100,7 @@ struct ExternalReaderTests {
     func pinnedWALFillsDiskUntilReaderEnds(target: ReadTarget) throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 48)
-        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "10"])
+        let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "10"] + SmallDisk.withoutQuota)
         let reader = try OpenReader(server.directory + "/member/" + target.name, target.query, in: testDir)
         let ledger = Ledger()
         let load = Load(

@@ -87,6 +87,31 @@ struct FullStoreTests {
         #expect(try eventually { try client.put("/after", "1") != nil })
     }
 
+    @Test func othersClearTheAlarmOfAMemberThatIsDown() throws {
+        let testDir = try TestDirectory()
+        let disks = try ["a", "b"].map { try SmallDisk.mount(testDir("disk-" + $0), megabytes: 28) }
+        defer { extendLifetime(disks) }
+        let directories = ["a": disks[0].path + "/data", "b": disks[1].path + "/data"]
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: directories)
+        try cluster.start()
+        let port = try cluster["c"].port
+        for _ in 0..<20 { try #require(try put(through: port)) }
+        let isShort = try eventually(within: 90) {
+            // Other files take the space step by step, so that the members can still write their alarms.
+            for disk in disks { _ = try Run("sh", ["-c", "head -c 100000 /dev/zero >>\(disk.path)/filler; sleep 0.05"]) }
+            return try Files.exists(cluster["c"].directory + "/member/nospace")
+        }
+        try #require(isShort)
+        // The members reclaim some space, which must not end the shortage.
+        for disk in disks { _ = try Run("fallocate", ["-l", "2M", disk.path + "/more"]) }
+        let id = try #require(UInt64(try cluster["a"].id(), radix: 16))
+        let alarm = ["action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "\(id)"]
+        try #require(try V3JSONClient(port: port).call("maintenance/alarm", alarm) != nil)
+        try cluster["a"].kill()
+        for name in ["/filler", "/more"] { Files.remove(disks[1].path + name) }
+        #expect(try eventually(within: 60) { try put(through: port) })
+    }
+
     @Test func oneSmallDiskRaisesNoAlarm() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 12)

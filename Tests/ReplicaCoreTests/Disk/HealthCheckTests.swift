@@ -16,8 +16,8 @@ struct HealthCheckTests {
         var check = HealthCheck(FakeHost.configuration())
         var (observed, report) = (observed, HealthReport())
         if peers.contains(2) { observed.leader = MemberID(2) }
-        change(&report)
         for _ in 0..<ticks {
+            change(&report)
             for peer in peers { check.receive(report, from: MemberID(peer)) }
             check.observe(observed, after: interval)
         }
@@ -51,10 +51,15 @@ struct HealthCheckTests {
     @Test func memberThatTheQuorumNeedsIsNeitherSlowNorLagging() {
         #expect(findings(.init(log: blocked, commit: 1), ticks: 40, peers: [2]) == .init(isLogHanging: true))
         #expect(findings(.init(log: blocked, commit: 1), ticks: 40) { $0.isServing = false } == .init(isLogHanging: true))
+        #expect(findings(.init(log: blocked, commit: 1), ticks: 40) { $0.canWriteLog = false } == .init(isLogHanging: true))
     }
 
     @Test func memberThatDoesNotHearTheLeaderLagsBehindAnotherFollower() {
-        #expect(findings(.init(), ticks: 29, peers: [3]) { $0.commit = 1 } == .init(isLagging: true))
+        #expect(findings(.init(), ticks: 29, peers: [3]) { $0.commit = $0.commit.next } == .init(isLagging: true))
+    }
+
+    @Test func deadLeaderDoesNotCountTowardsTheQuorumOfTheOthers() {
+        #expect(findings(.init(), ticks: 40, peers: [3]) { $0.commit = 1 } == .init())
     }
 
     @Test func memberReturnsOnlyWellBelowTheLagAtWhichItLeft() {

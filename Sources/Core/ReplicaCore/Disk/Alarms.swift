@@ -7,7 +7,7 @@ package final class Alarms: ReplicaComponent {
     private let changes: MemberChanges
     private var quota: Quota
     private var capacities = DiskCapacities()
-    /// Whether this member's NOSPACE alarm was raised at the last look.
+    /// Whether one of `quotaAlarms` was raised at the last look.
     private var wasRaised = false
 
     init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
@@ -25,7 +25,7 @@ package final class Alarms: ReplicaComponent {
     func recordCapacity(_ bytes: UInt64, of member: MemberID) { capacities.record(bytes, of: member) }
 
     func updateQuota() {
-        guard context.configuration.derivesQuota else { return }
+        guard isDerived else { return }
         capacities.record(files.capacityBytes ?? 0, of: context.id)
         quota.maxBytes = capacities.quota(in: raft.configuration)
     }
@@ -54,19 +54,25 @@ package final class Alarms: ReplicaComponent {
         }
     }
 
-    /// Raises or clears this member's NOSPACE alarm if necessary.
+    /// The NOSPACE alarms that this member's quota governs. All members derive the same quota, and one that is full or down cannot
+    /// clear its own alarm.
+    private var quotaAlarms: [MemberAlarm] {
+        active.filter { $0.kind == .noSpace && (isDerived ? $0.member != 0 : $0.member == context.id.value) }
+    }
+
+    private var isDerived: Bool { context.configuration.derivesQuota }
+
+    /// Raises or clears the NOSPACE alarm if necessary.
     func updateQuotaAlarm() {
-        guard disk.writeRejection() == nil, raft.leader != .none else { return }
-        let isRaised = active.contains(MemberAlarm(member: context.id.value, kind: .noSpace))
-        if exchange(&wasRaised, with: isRaised), !isRaised { files.hasRaisedAlarm = false }
-        let isDerived = context.configuration.derivesQuota
-        // An operator may raise the alarm to stop all writes.
-        if isDerived, isRaised, !files.hasRaisedAlarm { return }
-        guard let raises = quota.requiredAlarmState(inUse: stateQueue.storeBytes.inUse, isRaised: isRaised) else { return }
-        if isDerived, raises {
-            files.hasRaisedAlarm = true
-            logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes))
-        }
-        changes.propose(.alarm(context.id, .noSpace, isRaised: raises)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
+        let alarm = quotaAlarms.first
+        let inUse = stateQueue.storeBytes.inUse
+        if exchange(&wasRaised, with: alarm != nil), alarm == nil { files.wasShortOfSpace = false }
+        if isDerived, quota.isFull(inUse: inUse) { files.wasShortOfSpace = true }
+        // Any other alarm is an operator's, who wants to stop all writes.
+        guard !isDerived || files.wasShortOfSpace, disk.writeRejection() == nil, raft.leader != .none else { return }
+        guard let raises = quota.requiredAlarmState(inUse: inUse, isRaised: alarm != nil) else { return }
+        if isDerived, raises { logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes)) }
+        let member = alarm.map { MemberID($0.member) } ?? context.id
+        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
     }
 }

@@ -47,6 +47,8 @@ struct HealthCheck {
     /// From the first to the last of the leader's consecutive reports that it does not hear this member. Silence does not extend it.
     private var unheard: (first: Int64, last: Int64)?
     private var lastKnewLeader: Int64 = 0
+    /// Whether the others have committed entries long after this member last knew a leader. It does not hear that one.
+    private var hasHiddenLeader = false
     private var peers: [(id: MemberID, report: HealthReport, time: Int64)] = []
     /// The election timeout, but at least a second: pauses below that are common on sound hosts.
     private let timeout: Int64
@@ -73,6 +75,9 @@ struct HealthCheck {
     var isElectionOverdue: Bool { now - lastKnewLeader >= patience }
 
     mutating func receive(_ report: HealthReport, from member: MemberID) {
+        if isElectionOverdue, peers.contains(where: { $0.id == member && $0.report.commit < report.commit }) {
+            hasHiddenLeader = true
+        }
         peers.removeAll { $0.id == member }
         peers.append((member, report, now))
     }
@@ -89,7 +94,10 @@ struct HealthCheck {
         } else {
             unheard = nil
         }
-        if observed.leader != .none { lastKnewLeader = now }
+        if observed.leader != .none {
+            lastKnewLeader = now
+            hasHiddenLeader = false
+        }
 
         commit = observed.commit
         // A lost peer's commit index is forgotten with its report. This member may be the only one that can succeed it.
@@ -100,18 +108,16 @@ struct HealthCheck {
         }
     }
 
-    /// Whether the other voters that serve clients, and whose reports meet the condition, are a quorum.
-    func areOthersQuorum(in configuration: Configuration, where isMet: (HealthReport) -> Bool = { _ in true }) -> Bool {
-        let others = peers.filter { $0.report.isServing && configuration.voters.contains($0.id) && isMet($0.report) }
-        // Entries that are committed without this member show a leader that it does not hear.
-        let hasHiddenLeader = lastKnewLeader < now && others.contains { $0.report.commit > commit }
-        return others.count + (hasHiddenLeader ? 1 : 0) >= configuration.quorum
+    /// Whether the other voters whose reports meet the condition are a quorum, of which at least one serves clients.
+    func areOthersQuorum(in configuration: Configuration, where isMet: (HealthReport) -> Bool) -> Bool {
+        let others = peers.filter { configuration.voters.contains($0.id) && isMet($0.report) }
+        return others.contains(where: \.report.isServing) && others.count + (hasHiddenLeader ? 1 : 0) >= configuration.quorum
     }
 
     /// - Parameter isOutOfService: Lowers the limit for a delay, so that a member does not return just below it.
     func findings(in configuration: Configuration, isOutOfService: Bool) -> Findings {
         func standsOut(_ delay: Int64, from other: (HealthReport) -> UInt32) -> Bool {
-            areOthersQuorum(in: configuration) { delay > Self.factor * Int64(other($0)) }
+            areOthersQuorum(in: configuration) { $0.canWriteLog && delay > Self.factor * Int64(other($0)) }
         }
         func isTooLong(_ delay: Int64) -> Bool {
             delay >= (isOutOfService ? timeout : requestTimeout) && standsOut(delay, from: \.lagMilliseconds)

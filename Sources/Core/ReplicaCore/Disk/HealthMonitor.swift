@@ -87,7 +87,7 @@ final class HealthMonitor: ReplicaComponent {
         logChange()
     }
 
-    private var areOthersQuorum: Bool { check.areOthersQuorum(in: raft.configuration) }
+    private var areOthersQuorum: Bool { check.areOthersQuorum(in: raft.configuration, where: \.canWriteLog) }
 
     /// A disk that hangs is no reason by itself: the member answers from memory until that is full, and then it lags.
     private var shouldLeaveService: Bool {

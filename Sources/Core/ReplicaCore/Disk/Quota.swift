@@ -27,11 +27,13 @@ struct Quota {
         return fits
     }
 
+    func isFull(inUse: UInt64) -> Bool { maxBytes > 0 && inUse > maxBytes || hasRejected }
+
     /// Returns the new state of this member's alarm, or nil if it need not change. The caller proposes the change and then calls
     /// `alarmChangeCompleted`.
     mutating func requiredAlarmState(inUse: UInt64, isRaised: Bool) -> Bool? {
         guard maxBytes > 0, !isChangeInFlight else { return nil }
-        let isFull = inUse > maxBytes || hasRejected
+        let isFull = isFull(inUse: inUse)
         hasRejected = false
         if !isFull, !isRaised { rejectedBytes = 0 }
         guard isFull != isRaised, isFull || !isStrict && inUse <= maxBytes - requiredFreeBytes else { return nil }

@@ -11,8 +11,9 @@ package protocol ReplicaFiles: AnyObject {
     var maxSnapshotBytes: UInt64? { get }
     /// The size of the largest store that leaves enough of the disk to empty it again; nil if it is unknown.
     var capacityBytes: UInt64? { get }
-    /// Whether this member, and no operator, has raised its NOSPACE alarm. `refresh` stores it for the next start.
-    var hasRaisedAlarm: Bool { get set }
+    /// Whether the store has reached its derived quota since the last NOSPACE alarm ended.
+    /// `refresh` stores it for the next start.
+    var wasShortOfSpace: Bool { get set }
     /// The size of the state database's file.
     var stateBytes: Int { get }
     /// Prepares a copy of the state database for a client.

@@ -20,7 +20,7 @@ final class DirectoryFiles: ReplicaFiles {
     /// Nil until the replica starts.
     var threads: ReplicaThreads?
     var isStopping = false
-    var hasRaisedAlarm: Bool
+    var wasShortOfSpace: Bool
     /// Called with the reason when a copy of the state database has proved to be corrupt.
     var onSuspicion: (String) -> Void = { _ in }
     private let loop: any EventLoop
@@ -37,7 +37,7 @@ final class DirectoryFiles: ReplicaFiles {
     ) {
         self.directory = directory
         survey = DirectorySurvey(directory)
-        hasRaisedAlarm = MarkerFile.noSpace.exists(in: directory)
+        wasShortOfSpace = MarkerFile.noSpace.exists(in: directory)
         self.identity = identity
         self.fileLock = fileLock
         self.archiveWorker = archiveWorker
@@ -187,7 +187,7 @@ final class DirectoryFiles: ReplicaFiles {
         }
     }
 
-    func refresh(createsBallast: Bool) { survey.refresh(createsBallast: createsBallast, hasRaisedAlarm: hasRaisedAlarm) }
+    func refresh(createsBallast: Bool) { survey.refresh(createsBallast: createsBallast, wasShortOfSpace: wasShortOfSpace) }
 }
 
 extension SnapshotCopy {

@@ -7,7 +7,7 @@ package enum MarkerFile: String, CaseIterable {
     case forced
     /// The running member has found corruption in the log, of which start-up reads only parts.
     case logCorrupt = "log-corrupt"
-    /// This member has raised the NOSPACE alarm because the disks are nearly full, and so may clear it.
+    /// The store has reached the quota that the disks set, so this member may clear the NOSPACE alarm when there is space again.
     case noSpace = "nospace"
     /// The directory belongs to `etcliteutl record`. A server would add revisions that the recorded cluster never had.
     case recording

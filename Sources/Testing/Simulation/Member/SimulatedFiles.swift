@@ -20,7 +20,7 @@ final class SimulatedFiles: ReplicaFiles {
     var divergenceMarker: String { "diverged" }
     var stateBytes: Int { FileOperations.size(loop.host.directory.stateDatabase) ?? 0 }
     var capacityBytes: UInt64? { nil }
-    var hasRaisedAlarm = false
+    var wasShortOfSpace = false
     var maxSnapshotBytes: UInt64? { nil }
 
     func recordDivergence() { loop.host.isDiverged = true }
