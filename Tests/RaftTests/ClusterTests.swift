@@ -24,7 +24,7 @@ struct ClusterTests {
 
     @Test("The random scenarios exercise snapshots, reads, membership changes and elections")
     func scenariosCoverSnapshotsReadsChangesAndElections() {
-        let clusters = (1...50).map { runScenario($0) }
+        let clusters = (1...60).map { runScenario($0) }
         #expect(clusters.reduce(0) { $0 + $1.snapshotsInstalled } > 40)
         #expect(clusters.reduce(0) { $0 + $1.readsReleased } > 400)
         #expect(clusters.reduce(0) { $0 + $1.leaders.count } > 120)

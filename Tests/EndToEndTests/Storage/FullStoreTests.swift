@@ -74,7 +74,8 @@ struct FullStoreTests {
     @Test func soleMemberThatCannotWriteItsVoteServesEveryAcknowledgedWrite() throws {
         try Program.skipUnlessInstalled("clang")
         let testDir = try TestDirectory()
-        let disk = try FillingDisk(at: "log.db-wal", in: testDir)
+        // A start first writes the last transaction again, and then the vote.
+        let disk = try FillingDisk(at: "log.db-wal", after: 1, in: testDir)
         let server = try Server(testDir("data"))
         for number in 0..<5 { try #require(try V3JSONClient(port: server.port).put("/\(number)", "1") != nil) }
         server.kill()

@@ -50,7 +50,7 @@ final class WorkerQueues: LogQueue, StateQueue {
         prefetcher?.prefetch(request.entries)
     }
 
-    func read(after: Index, upTo: Index) { threads?.log.submit(.read(after: after, upTo: upTo)) }
+    func read(after: Index, upTo: Index) { threads?.log.requestRead(after: after, upTo: upTo) }
     func recordCommitIndex(_ index: Index) { threads?.log.recordCommitIndex(committed: index) }
     func compact(upTo index: Index) { threads?.log.requestCompaction(upTo: index) }
     func fetch(_ message: Message) { threads?.fetcher.fetch(message) }

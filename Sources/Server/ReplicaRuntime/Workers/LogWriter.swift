@@ -12,13 +12,11 @@ import Synchronization
 ///
 /// Between commits it only compacts and checkpoints the log, and reads the entries to apply that are no longer in memory.
 ///
-/// `@unchecked Sendable`: confined to its thread, except for `inbox`, `readerGuard`, the atomics and the closures, which are
+/// `@unchecked Sendable`: confined to its thread, except for `inbox`, `readerGuard`, the mutex, the atomics and the closures, which are
 /// Sendable themselves.
 final class LogWriter: @unchecked Sendable {
     enum Item: Sendable {
         case persist(PersistRequest)
-        /// Reads committed, durable entries for the event loop: at least one, and as many as fit in `maxReadBytes`.
-        case read(after: Index, upTo: Index)
         /// Replaces the log and the state with a snapshot, after all earlier requests are written.
         case install(IncomingSnapshot)
         /// The state database has been swapped.
@@ -45,6 +43,8 @@ final class LogWriter: @unchecked Sendable {
     /// The index up to which the log is to be compacted; 0: none. Not an item of the inbox, because a write that waits for disk
     /// space must be able to compact the log.
     private let compactionTarget = Atomic<UInt64>(0)
+    /// No item either: a member that starts on a full disk must apply its log while its vote waits.
+    private let requestedRead = Mutex<(after: Index, upTo: Index)?>(nil)
     /// The last compaction step failed; the next attempt waits for an inspection.
     private var isCompactionBlocked = false
     private var isCompacting: Bool { !isCompactionBlocked && compactionTarget.load(ordering: .relaxed) > 0 }
@@ -73,6 +73,13 @@ final class LogWriter: @unchecked Sendable {
     /// Requests log compaction up to `index`, which must be durable in the state database. Callable from any thread.
     func requestCompaction(upTo index: Index) {
         compactionTarget.max(index.value, ordering: .relaxed)
+        inbox.wake()
+    }
+
+    /// Reads committed, durable entries for the event loop: at least one, and as many as fit in `maxReadBytes`. Only one read may be
+    /// outstanding.
+    func requestRead(after index: Index, upTo: Index) {
+        requestedRead.withLock { $0 = (index, upTo) }
         inbox.wake()
     }
 
@@ -109,10 +116,11 @@ final class LogWriter: @unchecked Sendable {
     private func process(_ items: [Item]) throws(StorageError) -> Bool {
         var shouldContinue = true
         var requests: [PersistRequest] = []
+        // First, because a snapshot among the items would remove the entries.
+        try readRequested()
         for item in items {
             switch item {
             case .persist(let request): requests.append(request)
-            case .read(let index, let upTo): try read(after: index, upTo: upTo)
             case .install(let incoming):
                 guard try write(requests), try install(incoming) else { return false }
                 requests = []
@@ -273,7 +281,8 @@ final class LogWriter: @unchecked Sendable {
         return entries
     }
 
-    private func read(after index: Index, upTo: Index) throws(StorageError) {
+    private func readRequested() throws(StorageError) {
+        guard let (index, upTo) = requestedRead.withLock({ $0.take() }) else { return }
         let entries = try store.entries(after: index, limit: Int(upTo.value - index.value), bytes: LogWriter.maxReadBytes)
         guard entries.first?.index == index.next else {
             throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
@@ -308,6 +317,7 @@ final class LogWriter: @unchecked Sendable {
                     if reason == .locked { readerGuard.reportLockHolder() }
                 }
                 if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
+                if reason == .diskFull { try readRequested() }
                 progress.whileIdle {
                     stopRequested.wait(deadline: WriteRetry.nextAttempt) { isStopping.load(ordering: .relaxed) }
                 }
