@@ -579,12 +579,16 @@ extension StateWriter {
         (1...maxSpareBytes).contains(try connection.freePageCount() * 4096 - maxSpareBytes)
     }
 
+    /// Updates `bytes` and `bytesFree`.
+    package func measureSize() throws(StorageError) {
+        bytes = try connection.pageCount() * 4096
+        bytesFree = try connection.freePageCount() * 4096
+    }
+
     /// Runs one incremental vacuum step in its own transaction. Returns false if too few pages are free.
     package func vacuumStep(isIdle: Bool, maxPages: Int = .max) throws(StorageError) -> Bool {
-        let total = try connection.pageCount()
-        let free = try connection.freePageCount()
-        bytes = total * 4096
-        bytesFree = free * 4096
+        try measureSize()
+        let free = bytesFree / 4096
         let spare = spareBytes(isIdle: isIdle) / 4096
         // Each page that is cut off would have to be saved for the transfer.
         guard !isFrozen, free > spare, try connection.integer("PRAGMA auto_vacuum") == 2 else { return false }

@@ -77,12 +77,18 @@ struct FullStoreTests {
         // A start first writes the last transaction again, and then the vote.
         let disk = try FillingDisk(at: "log.db-wal", after: 1, in: testDir)
         let server = try Server(testDir("data"))
+        // Leaves all pages in the file.
+        try server.stop()
+        try server.restart()
         for number in 0..<5 { try #require(try V3JSONClient(port: server.port).put("/\(number)", "1") != nil) }
         server.kill()
         try disk.arm()
         try server.restart(environment: disk.environment)
         let client = V3JSONClient(port: server.port)
         #expect(try client.range("/").states.count == 5)
+        let fileBytes = Files.size(server.directory + "/member/tree.db")
+        let reported = try client.call("maintenance/status", [:])?["dbSize"] as? String
+        #expect(Int(reported ?? "") ?? 0 >= fileBytes)
         #expect(try client.put("/rejected", "1") == nil)
         disk.freeSpace()
         #expect(try eventually { try client.put("/after", "1") != nil })

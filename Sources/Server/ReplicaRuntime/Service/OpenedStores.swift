@@ -119,6 +119,8 @@ struct OpenedStores: @unchecked Sendable {
         } else if !isNew {
             logEvent(.joining(log.identity.member, cluster: log.identity.cluster))
         }
+        // The quota needs the size before the first flush, which a full disk may prevent.
+        try stateWriter.measureSize()
         BallastFile.create(in: directory)
         if !history.isRecording { ArchiveWorker.removeHistory(at: directory.history, logEvent: logEvent) }
         return OpenedStores(

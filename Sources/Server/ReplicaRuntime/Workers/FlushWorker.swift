@@ -91,6 +91,12 @@ final class FlushWorker: @unchecked Sendable {
         retriesCheckpoint = store.durable.index < store.state.applied.index
         compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: environment.logEvent)
         self.environment = environment
+        publishSize()
+    }
+
+    private func publishSize() {
+        total.store(store.bytes, ordering: .relaxed)
+        free.store(store.bytesFree, ordering: .relaxed)
     }
 
     func submit(_ item: Item) { inbox.submit(item) }
@@ -358,10 +364,7 @@ final class FlushWorker: @unchecked Sendable {
     @discardableResult
     private func vacuumStep(isIdle: Bool) throws(StorageError) -> Bool {
         // Without space to move pages, a vacuum cannot reclaim any, so a stalled write only ends it.
-        defer {
-            total.store(store.bytes, ordering: .relaxed)
-            free.store(store.bytesFree, ordering: .relaxed)
-        }
+        defer { publishSize() }
         do {
             let start = WallClock.monotonic
             let hasMoved = try store.vacuumStep(isIdle: isIdle, maxPages: vacuumPages.count)
