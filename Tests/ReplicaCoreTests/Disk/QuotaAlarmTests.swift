@@ -49,11 +49,22 @@ struct QuotaAlarmTests {
             ([5], 5), ([5, 90], 5), ([90, 5, 70], 70), ([5, 7, 0], 7), ([5, 0, 0], .max), ([1, 2, 30, 40, 50], 30),
         ] as [([UInt64], UInt64)])
     func derivedQuotaIsWhatAQuorumOfDisksHolds(disks: [UInt64], quota: UInt64) {
-        var capacities = DiskCapacities()
+        var capacities = DiskCapacities(at: 0)
         let voters = disks.indices.map { MemberID(UInt64($0 + 1)) }
-        for (voter, bytes) in zip(voters, disks) { capacities.record(bytes, of: voter) }
-        capacities.record(1, of: MemberID(99))
-        #expect(capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)])) == quota)
+        for (voter, bytes) in zip(voters, disks) { capacities.record(bytes, of: voter, at: 0) }
+        capacities.record(1, of: MemberID(99), at: 0)
+        #expect(capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)]), heardSince: 0) == quota)
+    }
+
+    @Test func smallDiskSetsTheQuotaOnceALargeOneIsDown() {
+        var capacities = DiskCapacities(at: 0)
+        let configuration = Configuration(voters: [1, 2, 3].map { MemberID($0) })
+        capacities.record(90, of: MemberID(1), at: 10)
+        capacities.record(70, of: MemberID(2), at: 20)
+        capacities.record(5, of: MemberID(3), at: 30)
+        #expect(capacities.quota(in: configuration, heardSince: 10) == 70)
+        #expect(capacities.quota(in: configuration, heardSince: 20) == 5)
+        #expect(capacities.quota(in: configuration, heardSince: 30) == nil)
     }
 
     @Test("Without a quota, the alarm is never changed")

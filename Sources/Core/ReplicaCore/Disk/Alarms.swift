@@ -6,7 +6,7 @@ package final class Alarms: ReplicaComponent {
     private let membership: Membership
     private let changes: MemberChanges
     private var quota: Quota
-    private var capacities = DiskCapacities()
+    private var capacities: DiskCapacities
     /// Whether one of `quotaAlarms` was raised at the last look.
     private var wasRaised = false
 
@@ -14,6 +14,7 @@ package final class Alarms: ReplicaComponent {
         self.context = context
         self.membership = membership
         self.changes = changes
+        capacities = DiskCapacities(at: context.host.timers.monotonic)
         quota = Quota(maxBytes: context.configuration.quotaBytes, isStrict: context.configuration.hasStrictAlarms)
     }
 
@@ -22,12 +23,14 @@ package final class Alarms: ReplicaComponent {
     /// The size in use above which the store may not grow; 0 if there is no limit.
     package var quotaBytes: UInt64 { quota.maxBytes }
 
-    func recordCapacity(_ bytes: UInt64, of member: MemberID) { capacities.record(bytes, of: member) }
+    func recordCapacity(_ bytes: UInt64, of member: MemberID) { capacities.record(bytes, of: member, at: timers.monotonic) }
 
     func updateQuota() {
         guard isDerived else { return }
-        capacities.record(files.capacityBytes ?? 0, of: context.id)
-        quota.maxBytes = capacities.quota(in: raft.configuration)
+        recordCapacity(files.capacityBytes ?? 0, of: context.id)
+        // The restart of a member does not change the quota.
+        let time = timers.monotonic - context.requestTimeout
+        quota.maxBytes = capacities.quota(in: raft.configuration, heardSince: time) ?? quota.maxBytes
     }
 
     /// Returns false, and raises the NOSPACE alarm, if the store would exceed the quota.

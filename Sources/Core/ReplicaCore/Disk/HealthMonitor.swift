@@ -94,8 +94,9 @@ final class HealthMonitor: ReplicaComponent {
         disk.findings.isLagging || disk.findings.isUnheard || timers.monotonic < failureSettles && areOthersQuorum
     }
 
-    /// A leader that every quorum needs keeps its role however slow it is, because no other leader could do better.
     private var requiredSpace: DiskSpace {
+        // A leader that every quorum needs keeps its role. An election could fail, and reads need a leader too.
+        if raft.isLeading, !raft.isSingleVoter, !disk.isStopping, !areOthersQuorum { return .free }
         // Watches that require a leader fail if they move during an election.
         if timers.monotonic < clientsMoved, !disk.isStopping { return disk.space }
         // The writes in flight need further entries. No new one is accepted, so they end within a request timeout.

@@ -18,7 +18,7 @@ extension V3 {
             switch self {
             case .rejected(_, let message) where message.hasPrefix("etcdserver: "): message
             case .rejected(Self.unavailable, Self.noConnectionMessage):
-                "the member is out of service; use another one, and see the reason with \"etclitectl endpoint status\""
+                "the member is out of service; use another one, and GET /health on this one for the reason"
             case .rejected(let code, let message): "rpc error: code = \(Self.name(of: code)) desc = \(message)"
             case .deadlineExceeded: "context deadline exceeded"
             case .connectionLost(let reason): "rpc error: code = Unavailable desc = \(reason)"
