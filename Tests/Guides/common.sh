@@ -144,7 +144,8 @@ start_member_on_full_disk() {
     mkdir /var/lib/etclite
     mount -t tmpfs -o size=64m,mode=700 tmpfs /var/lib/etclite 2>/dev/null || skip "permission to mount"
     trap 'kill_jobs; umount -l /var/lib/etclite' EXIT
-    start_member
+    # Whether the NOSPACE alarm could still be written would be a matter of chance.
+    ETCD_QUOTA_BACKEND_BYTES=-1 start_member
     # The member reclaims space of its own before it rejects a write.
     while sleep 0.05; do cat /dev/zero >>/var/lib/etclite/dump || true; done 2>/dev/null &
     await prints 'space exceeded' put_large /large 1000000

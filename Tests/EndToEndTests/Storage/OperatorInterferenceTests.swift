@@ -71,7 +71,8 @@ struct OperatorInterferenceTests {
         let client = server.client()
         #expect(try client.put("/before", "1").isSuccess)
         usleep(1_100_000)
-        #expect(try Run("rm", ["-rf", server.directory + "/" + name]).succeeded)
+        // rm fails if the history creates a file meanwhile.
+        #expect(try eventually { try Run("rm", ["-rf", server.directory + "/" + name]).succeeded })
         let response = try client.put("/lost", "1")
         #expect(try response.decodeBody().cause?.contains("the files of this member were removed") == true, "\(response.text)")
         #expect(try client.get("/before").decodeBody().node?.value == "1")
