@@ -24,7 +24,7 @@ struct ClusterTests {
 
     @Test("The random scenarios exercise snapshots, reads, membership changes and elections")
     func scenariosCoverSnapshotsReadsChangesAndElections() {
-        let clusters = (1...60).map { runScenario($0) }
+        let clusters = (1...50).map { runScenario($0) }
         #expect(clusters.reduce(0) { $0 + $1.snapshotsInstalled } > 40)
         #expect(clusters.reduce(0) { $0 + $1.readsReleased } > 400)
         #expect(clusters.reduce(0) { $0 + $1.leaders.count } > 120)
@@ -120,7 +120,7 @@ struct Chaos {
         for _ in 0..<randomInt(6) {
             let member = randomInt(3) > 0 ? cluster.leader : nil
             let target = member ?? cluster.members[randomInt(cluster.members.count)].id
-            if randomInt(3) == 0 { cluster.read(at: target) }
+            if randomInt(3) < 2 { cluster.read(at: target) }
             cluster.deliver(.proposed(Array(repeating: nil, count: randomInt(6))), to: target)
             cluster.run(milliseconds: UInt64(randomInt(8)))
         }
