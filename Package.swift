@@ -119,13 +119,19 @@ let targets: [Target] = [
             "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
             "Members", "Codec", "History",
         ]),
+    module(
+        "Storage/Workers",
+        [
+            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "ReplicaCore", "Replication", "Raft",
+            "V2Store", "MVCC", "Auth", "Codec", "History", deque,
+        ]),
     // Network and server.
     module(
         "Server/ReplicaRuntime",
         [
             "OperatorText", "Background", "Fairness", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members",
-            "Codec", "History", logging, deque,
+            "Codec", "History", "Workers", logging, deque,
         ] + nio),
     module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
     .target(name: "CCrashReport", path: "Sources/Net/CCrashReport"),
@@ -189,7 +195,8 @@ let targets: [Target] = [
         "Testing/Simulation",
         [
             "TestDoubles", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
+            "StateTransfer", "HistoryStore", "Repair", "Workers", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
+            "History",
         ]),
     module(
         "Storage/EtcdFormats",
@@ -261,7 +268,7 @@ let targets: [Target] = [
         "ReplicaRuntimeTests",
         [
             "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
+            "StateTransfer", "Workers", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
         ] + nio),
     tests("BackgroundTests", ["Background", "Fairness", .product(name: "NIOEmbedded", package: "swift-nio")] + nio),
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),

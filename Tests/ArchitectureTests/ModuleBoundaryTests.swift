@@ -24,6 +24,8 @@ private enum Boundaries {
         let withoutSystem = SourceTree.coreModules + ["Kubernetes", "Presentation", "OperatorText", "Simulation"]
         if withoutSystem.contains(module) { return [] }
         if module == "EtcdProto" { return ["Foundation", "FoundationEssentials"] }
+        // The simulator runs the workers, so their clocks and threads must come from the host.
+        if module == "Workers" { return ["Synchronization"] }
         let system: Set<String> = ["Glibc", "Synchronization"]
         if module == "SQLite" || storage.contains(module) { return system }
         return system.union(

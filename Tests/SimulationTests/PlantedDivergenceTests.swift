@@ -12,6 +12,7 @@ struct PlantedDivergenceTests {
         settings.faults = [.kill]
         // A snapshot would replace, or spread, the planted state.
         settings.entriesBetweenCompactions = 10_000
+        settings.entriesKept = 10_000
         settings.divergingHost = host
         let outcome = World.run(seed: 1, settings: settings)
         #expect(outcome.violation == nil, "\(outcome.violation?.description ?? "")")

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ReplicaRuntime
+@testable import Workers
 
 @Suite("Flush policy")
 struct FlushPolicyTests {

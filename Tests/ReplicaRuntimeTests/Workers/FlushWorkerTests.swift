@@ -11,27 +11,29 @@ import TestSupport
 import Testing
 
 @testable import ReplicaRuntime
+@testable import Workers
 
 @Suite("The flush thread")
 struct FlushWorkerTests {
-    private func makeWorker(_ store: StateWriter, in data: DataDirectory) throws -> FlushWorker {
+    private func makeWorker(_ store: StateWriter, in data: DataDirectory) throws -> (FlushWorker, ThreadHost) {
         let environment = WorkerEnvironment(
             path: data.path, maxV2Events: 10, fileLock: StateFileLock(),
             mailbox: try LoopMailbox(loop: MultiThreadedEventLoopGroup.singleton.next(), deliver: { _ in }),
             logEvent: { _ in }, fail: { fatalError("\($0)") })
-        return FlushWorker(store: store, environment)
+        let host = ThreadHost(environment)
+        return (FlushWorker(store: store, environment.settings, host: host), host)
     }
 
     @Test func vacuumRequestsAreCompletedWhenFlushingStalls() async throws {
         let directory = try TemporaryDirectory()
         let data = DataDirectory(path: directory.file("data"))
         _ = try data.openForServing()
-        let worker = try makeWorker(StateWriter(data.stateDatabase, maxV2Events: 10), in: data)
+        let (worker, host) = try makeWorker(StateWriter(data.stateDatabase, maxV2Events: 10), in: data)
         let completed = Shared(0)
         worker.vacuum(after: 0) { completed.change { $0 += 1 } }
         // The thread stalls before it handles the request, as behind a write to a full disk.
         try #require(unlink(data.stateDatabase + "-shm") == 0)
-        let thread = WorkerThread(name: "flush") { worker.run() }
+        let thread = host.start(worker)
         try await eventually(seconds: 60) { completed.value == 1 }
         #expect(worker.isStalled)
 
@@ -56,9 +58,9 @@ struct FlushWorkerTests {
             _ = try machine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
         }
         try store.write(#require(machine.freeze()))
-        let worker = try makeWorker(store, in: data)
+        let (worker, host) = try makeWorker(store, in: data)
         worker.revisionPins.hold(2)
-        let thread = WorkerThread(name: "flush") { worker.run() }
+        let thread = host.start(worker)
         let failure = await withCheckedContinuation { continuation in
             worker.erase(isClient: true) { continuation.resume(returning: $0) }
         }

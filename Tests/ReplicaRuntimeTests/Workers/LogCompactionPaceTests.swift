@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ReplicaRuntime
+@testable import Workers
 
 @Suite("The pace of log compaction")
 struct LogCompactionPaceTests {

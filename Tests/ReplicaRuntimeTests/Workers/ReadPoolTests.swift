@@ -5,11 +5,13 @@ import MVCC
 import NIOPosix
 import ReplicaCore
 import StateStore
+import StateTransfer
 import StorageFiles
 import TestSupport
 import Testing
 
 @testable import ReplicaRuntime
+@testable import Workers
 
 @Suite("The threads of a read pool")
 final class ReadPoolTests {
@@ -82,11 +84,12 @@ final class ReadPoolTests {
         let machine = try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 10)
         let environment = ReadPool.Environment(path: path, pins: RevisionPins(), mailbox: mailbox) { fatalError("\($0)") }
         let pools = ReadPools(environment) {}
-        let reads = CatchUpReads(pools) { [started] in started.change { $0 += 1 } }
+        let workers = WorkerEnvironment(
+            path: path, maxV2Events: 10, fileLock: StateFileLock(), mailbox: mailbox, logEvent: { _ in }, fail: environment.fail)
+        let reads = CatchUpReads(pools, v2Scans: V2ScanWorker(workers)) { [started] in started.change { $0 += 1 } }
         for lease: Int64 in 1...2 { _ = try reads.handle(.leaseKeys(LeaseKeyQuery(lease: lease, .all), below: .none), machine) }
         for count in 1...2 {
-            try reads.startScans(machine)
-            reads.submitJobs()
+            try reads.endStep(machine)
             try #require(pools.scans.count == 1)
             try pools.scans.resume(buffers)
             try await eventually(seconds: 60) { [started] in started.value == count }

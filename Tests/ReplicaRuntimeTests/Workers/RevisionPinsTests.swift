@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ReplicaRuntime
+@testable import Workers
 
 @Suite("Revision pins")
 struct RevisionPinsTests {

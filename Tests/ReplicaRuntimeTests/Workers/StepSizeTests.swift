@@ -1,6 +1,6 @@
 import Testing
 
-@testable import ReplicaRuntime
+@testable import Workers
 
 @Suite("The size of a maintenance step")
 struct StepSizeTests {

@@ -6,6 +6,7 @@ import Repair
 import ReplicaCore
 import StateTransfer
 import StorageFiles
+import Workers
 
 /// Prepares the backups and snapshots of a data directory, and verifies received snapshots, in the background.
 /// Confined to the event loop.

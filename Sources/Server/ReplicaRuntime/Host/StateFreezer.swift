@@ -1,5 +1,6 @@
 import StateStore
 import StorageFiles
+import Workers
 
 /// Asks the flush thread to freeze the state database, for the thread that prepares a backup, a snapshot or a base snapshot.
 struct StateFreezer: Sendable {

@@ -7,14 +7,15 @@ import ReplicaCore
 import Replication
 import StorageFiles
 import V2Store
+import Workers
 
 /// Passes the replica's requests to its worker threads. Confined to the event loop.
 final class WorkerQueues: LogQueue, StateQueue {
     /// Nil until the replica starts.
-    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.applyWorker.readPools.points) } } }
+    var threads: ReplicaThreads? { didSet { prefetcher = threads.map { Prefetcher($0.readPools.points) } } }
     private var prefetcher: Prefetcher?
     /// The catch-up queries of this tick, which share one wake-up of the apply thread.
-    private var batchedReads: [CatchUpReads.Request] = []
+    private var batchedReads: [CatchUpRequest] = []
     private let loop: any EventLoop
     private let files: DirectoryFiles
     /// Nanoseconds.
@@ -55,7 +56,7 @@ final class WorkerQueues: LogQueue, StateQueue {
     func compact(upTo index: Index) { threads?.log.requestCompaction(upTo: index) }
     func fetch(_ message: Message) { threads?.fetcher.fetch(message) }
     func install(_ snapshot: SnapshotCopy) { threads?.log.submit(.install(files.takeVerified(snapshot.path))) }
-    func sampleLogDisk() -> DiskSample { sample(threads?.log.progress) }
+    func sampleLogDisk() -> DiskSample { sample(threads?.host.logProgress) }
 
     private func sample(_ progress: DiskProgress?) -> DiskSample {
         DiskSample(isBlocked: progress?.sampleIsBlocked() ?? false, lastSyncNanoseconds: progress?.lastSyncNanoseconds ?? 0)
@@ -73,40 +74,32 @@ final class WorkerQueues: LogQueue, StateQueue {
     }
 
     func apply(_ entries: [LogEntry]) { submit(.entries(entries)) }
-    func allowFlush(upTo index: Index) { threads?.flushWorker.handoff.allow(upTo: index) }
-    func sampleStateDisk() -> DiskSample { sample(threads?.flushWorker.progress) }
-
-    func setFlushStall(_ reason: Unavailable?) {
-        threads?.flushWorker.handoff.setStall(reason)
-        threads?.flushWorker.releaseWaitersIfStalled()
-    }
+    func allowFlush(upTo index: Index) { threads?.flushWorker.allowFlush(upTo: index) }
+    func sampleStateDisk() -> DiskSample { sample(threads?.host.flushProgress) }
+    func setFlushStall(_ reason: Unavailable?) { threads?.flushWorker.setStall(reason) }
 
     func read(_ request: V2Read) -> any Cancellable {
-        let listing = V2ScanWorker.Listing(
-            number: request.number, path: request.path, isRecursive: request.isRecursive, encoder: request.encoder,
-            cancellation: CancellationToken(), deadline: WallClock.monotonic + requestTimeout)
+        let listing = V2Listing(request, deadline: WallClock.monotonic + requestTimeout)
         if let worker = threads?.applyWorker {
-            prefetcher?.prefetch(request.path) { worker.submit(.read(listing)) }
+            prefetcher?.prefetch(request.path) { worker.submit(.query(.read(listing))) }
         }
         return listing.cancellation
     }
 
     func watch(_ lookup: V2WatchLookup) -> any Cancellable {
-        let scan = V2ScanWorker.WatchScan(
-            token: lookup.token, path: lookup.path, isRecursive: lookup.isRecursive, since: lookup.since,
-            cancellation: CancellationToken())
-        submit(.watch(scan))
+        let scan = V2WatchScan(lookup)
+        ask(.watch(scan))
         return scan.cancellation
     }
 
-    func unwatch(_ path: TreePath) { submit(.unwatch(path)) }
+    func unwatch(_ path: TreePath) { ask(.unwatch(path)) }
     func readRevisions(_ query: CatchUpQuery) { addToBatch(.revisions(query)) }
-    func stopLoadingPrevious() { submit(.stopLoadingPrevious) }
-    func readLeaseKeys(_ query: LeaseKeyQuery) { submit(.leaseKeys(query)) }
+    func stopLoadingPrevious() { ask(.stopLoadingPrevious) }
+    func readLeaseKeys(_ query: LeaseKeyQuery) { ask(.leaseKeys(query)) }
     func findExpirySlice(upTo time: Int64) { submit(.expiry(time)) }
-    func computeDigests() { submit(.digests) }
-    func flushState() { submit(.flush) }
-    func free(_ value: any Sendable) { threads?.flushWorker.free(value) }
+    func computeDigests() { ask(.digests) }
+    func flushState() { ask(.flush) }
+    func free(_ value: any Sendable) { threads?.host.free(value) }
     func makeDurable(upTo index: Index) {
         threads?.applyWorker.submit(.flushEarly)
         threads?.flushWorker.submit(.makeDurable(upTo: index))
@@ -117,9 +110,11 @@ final class WorkerQueues: LogQueue, StateQueue {
     func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
         let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)
         let done: @Sendable (Unavailable?) -> Void = { reason in loop.execute { bound.value(reason) } }
-        guard !awaitsCompaction else { return submit(.vacuum(awaitsCompaction: true) { done(nil) }) }
-        submit(.vacuum(awaitsCompaction: false) { [worker = threads?.flushWorker] in worker?.erase(isClient: true, done: done) })
+        guard !awaitsCompaction else { return ask(.vacuum(awaitsCompaction: true) { done(nil) }) }
+        ask(.vacuum(awaitsCompaction: false) { [worker = threads?.flushWorker] in worker?.erase(isClient: true, done: done) })
     }
+
+    private func ask(_ query: StateQuery) { submit(.query(query)) }
 
     private func submit(_ item: ApplyWorker.Item) {
         // Earlier reads must not wait behind these entries, nor undo `stopLoadingPrevious`.
@@ -127,7 +122,7 @@ final class WorkerQueues: LogQueue, StateQueue {
         threads?.applyWorker.submit(item)
     }
 
-    private func addToBatch(_ read: CatchUpReads.Request) {
+    private func addToBatch(_ read: CatchUpRequest) {
         if batchedReads.isEmpty { loop.assumeIsolated().execute(submitBatchedReads) }
         batchedReads.append(read)
         if batchedReads.count == Self.maxBatchedReads { submitBatchedReads() }
@@ -135,8 +130,6 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     private func submitBatchedReads() {
         guard !batchedReads.isEmpty else { return }
-        threads?.applyWorker.submit(.readRevisions(exchange(&batchedReads, with: [])))
+        threads?.applyWorker.submit(.query(.readRevisions(exchange(&batchedReads, with: []))))
     }
 }
-
-extension CancellationToken: Cancellable {}

@@ -1,5 +1,6 @@
 import MVCC
 import ReplicaCore
+import Workers
 
 /// Connects the `V3Reads` of one connection loop to its view and to the read pools. Confined to that loop.
 final class ProxiedReads: V3ReadHost {
@@ -23,7 +24,7 @@ final class ProxiedReads: V3ReadHost {
     init(_ proxy: ReplicaProxy) {
         self.proxy = proxy
         timers = LoopTimers(proxy.link.loop)
-        pools = proxy.link.threads?.applyWorker.readPools
+        pools = proxy.link.threads?.readPools
         replies = proxy.link.replies
     }
 

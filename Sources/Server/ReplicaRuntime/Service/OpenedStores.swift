@@ -7,6 +7,7 @@ import ReplicaCore
 import StateStore
 import StateTransfer
 import StorageFiles
+import Workers
 
 /// The stores of a data directory, opened and checked before any worker thread starts.
 ///

@@ -9,6 +9,7 @@ import StateStore
 import StateTransfer
 import StorageFiles
 import Synchronization
+import Workers
 
 /// The history thread, which runs the steps of the `Archiver` and gives its long work threads of their own.
 ///

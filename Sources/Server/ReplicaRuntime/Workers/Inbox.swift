@@ -25,9 +25,12 @@ final class Inbox<Item>: @unchecked Sendable {
 
     /// Returns all queued items. Blocks until there is an item, `wake` is called or the timeout expires.
     func takeAll(timeoutMilliseconds: Int? = nil) -> [Item] {
-        changed.wait(deadline: timeoutMilliseconds.map { WallClock.monotonic + Int64($0) * 1_000_000 }) {
-            !items.isEmpty || isWoken
-        }
+        takeAll(deadline: timeoutMilliseconds.map { WallClock.monotonic + Int64($0) * 1_000_000 })
+    }
+
+    /// - Parameter deadline: Monotonic nanoseconds.
+    func takeAll(deadline: Int64?) -> [Item] {
+        changed.wait(deadline: deadline) { !items.isEmpty || isWoken }
         return changed.withLock {
             isWoken = false
             return exchange(&items, with: [])

@@ -5,6 +5,7 @@ import StateStore
 import StateTransfer
 import StorageFiles
 import Synchronization
+import Workers
 
 /// Runs the queries of `etclitectl history`, `diff` and `du` in the background. They read only files, so the apply thread passes
 /// each one on when the changes before it are flushed.
@@ -31,11 +32,11 @@ final class InspectionWorker: Sendable {
     /// See `InspectionBackend.inspect`. `work` is called once, even after a cancellation, unless the member stops.
     func submit(_ work: @escaping @Sendable (Inspection) -> Void, through applyWorker: ApplyWorker) -> @Sendable () -> Void {
         let cancellation = CancellationToken()
-        applyWorker.submit(
-            .awaitFlush(cancellation) { [self] flushed in
-                pool.submit(
-                    run: { work(Inspection(self, flushed: flushed, cancellation: cancellation)) }, interrupt: cancellation.cancel)
-            })
+        let query = StateQuery.awaitFlush(cancellation) { [self] flushed in
+            pool.submit(
+                run: { work(Inspection(self, flushed: flushed, cancellation: cancellation)) }, interrupt: cancellation.cancel)
+        }
+        applyWorker.submit(.query(query))
         return cancellation.cancel
     }
 

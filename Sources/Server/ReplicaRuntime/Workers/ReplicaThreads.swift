@@ -3,6 +3,7 @@ import HistoryStore
 import ReplicaCore
 import StateTransfer
 import StorageFiles
+import Workers
 
 /// The settings and state that the workers of a replica share.
 struct WorkerEnvironment: Sendable {
@@ -15,10 +16,13 @@ struct WorkerEnvironment: Sendable {
     let fail: @Sendable (StorageError) -> Never
 
     var directory: DataDirectory { DataDirectory(path: path) }
+    var settings: WorkerSettings { WorkerSettings(directory, maxV2Events: maxV2Events, fileLock: fileLock) }
 }
 
 /// The long-lived worker threads of a replica (log, apply, flush, history, scrub and fetch), and its scan workers.
 final class ReplicaThreads: Sendable {
+    let host: ThreadHost
+    let readPools: ReadPools
     let log: LogWriter
     let applyWorker: ApplyWorker
     let flushWorker: FlushWorker
@@ -34,9 +38,11 @@ final class ReplicaThreads: Sendable {
     init(_ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, _ environment: WorkerEnvironment) {
         let directory = environment.directory
         self.scrubber = scrubber
-        flushWorker = FlushWorker(store: opened.stateWriter, environment)
+        let settings = environment.settings
+        host = ThreadHost(environment)
+        flushWorker = FlushWorker(store: opened.stateWriter, settings, host: host)
         scanWorker = V2ScanWorker(environment)
-        let logEraser = LogEraser(retention: history.retention, mailbox: environment.mailbox)
+        let logEraser = LogEraser(retention: history.retention, host: host)
         let forgetter = Forgetter(
             directory, history, logEnd: opened.log.tail.position.index, scrubber: scrubber, flushWorker: flushWorker,
             logEraser: logEraser, archiveWorker: opened.archiveWorker, logEvent: environment.logEvent)
@@ -44,13 +50,19 @@ final class ReplicaThreads: Sendable {
             directory, isRecording: opened.stateMachine.isRecording, fileLock: environment.fileLock, forgetter: forgetter,
             fail: environment.fail)
         opened.stateMachine.localMember = opened.log.identity.member
-        applyWorker = ApplyWorker(opened, flushWorker: flushWorker, v2ScanWorker: scanWorker, environment)
-        scanWorker.register = { [weak applyWorker] in applyWorker?.submit(.resumeWatch($0)) }
-        scanWorker.readWithoutFile = { [weak applyWorker] in applyWorker?.submit(.read($0)) }
-        log = LogWriter(store: opened.log, eraser: logEraser, applyWorker: applyWorker, environment)
-        flushThread = WorkerThread(name: "flush") { [flushWorker] in flushWorker.run() }
-        applyThread = WorkerThread(name: "apply") { [applyWorker] in applyWorker.run() }
-        logThread = WorkerThread(name: "log") { [log] in log.progress.run(log.run) }
+        let pools = ReadPool.Environment(
+            path: directory.stateDatabase, pins: flushWorker.revisionPins, mailbox: environment.mailbox, fail: environment.fail)
+        readPools = ReadPools(pools) { [host] in host.wake(.apply) }
+        let detached = CatchUpReads(readPools, v2Scans: scanWorker) { [host] in host.wake(.apply) }
+        applyWorker = ApplyWorker(
+            opened.stateMachine, opened.stateReader, flushWorker: flushWorker, detached: detached, settings, host: host)
+        scanWorker.register = { [host] in host.submit(toApply: .query(.resumeWatch($0))) }
+        scanWorker.readWithoutFile = { [host] in host.submit(toApply: .query(.read($0))) }
+        opened.log.startPrefetching()
+        log = LogWriter(store: opened.log, eraser: logEraser, flushWorker: flushWorker, settings, host: host)
+        flushThread = host.start(flushWorker)
+        applyThread = host.start(applyWorker)
+        logThread = host.start(log)
         fetcher = LogFetcher(environment)
         WorkerThread(name: "fetch") { [fetcher] in fetcher.run() }.detach()
         archiveWorker = opened.archiveWorker

@@ -5,6 +5,7 @@ import StateStore
 import StateTransfer
 import StorageFiles
 import Synchronization
+import Workers
 
 /// The background scrub: finds corruption in `tree.db` and `log.db` that no request reads.
 ///

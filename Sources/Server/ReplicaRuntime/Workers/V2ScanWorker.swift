@@ -7,6 +7,7 @@ import StateTransfer
 import StorageFiles
 import Synchronization
 import V2Store
+import Workers
 
 /// Runs, one at a time, the v2 reads that would block the apply thread: large directory listings and long history scans.
 ///
@@ -16,33 +17,10 @@ import V2Store
 /// `@unchecked Sendable`: `register` and `readWithoutFile` are set before the first scan and then only read; everything else
 /// is constant or synchronized.
 final class V2ScanWorker: @unchecked Sendable {
-    struct Listing: Sendable {
-        var number: UInt64
-        var path: TreePath
-        var isRecursive: Bool
-        /// Nil if the caller does not accept a large listing.
-        var encoder: (any ListingEncoding)?
-        /// Set when the disk has no space for the temporary file, so that the listing is built in memory.
-        var isWithoutFile = false
-        /// Cancelled when the client disconnects.
-        var cancellation: CancellationToken
-        /// Monotonic nanoseconds. A listing that has not started by then times out.
-        var deadline: Int64
-    }
-
-    struct WatchScan: Sendable {
-        var token: WatchToken
-        var path: TreePath
-        var isRecursive: Bool
-        var since: UInt64
-        /// Cancelled when the watcher is.
-        var cancellation: CancellationToken
-    }
-
     /// Returns a watch to the apply thread after no matching event was found before `since`.
-    var register: @Sendable (WatchScan) -> Void = { _ in }
+    var register: @Sendable (V2WatchScan) -> Void = { _ in }
     /// Returns a listing to the apply thread because the disk has no space for it.
-    var readWithoutFile: @Sendable (Listing) -> Void = { _ in }
+    var readWithoutFile: @Sendable (V2Listing) -> Void = { _ in }
 
     /// During listings of 1,000,000 keys, the low priority lowered the p99 of PUTs from at least 13.6 ms to 9.3 ms.
     private let pool = BackgroundPool(name: "scan", maxThreads: 1, isLowPriority: true)
@@ -61,12 +39,12 @@ final class V2ScanWorker: @unchecked Sendable {
 
     init(_ environment: WorkerEnvironment) { self.environment = environment }
 
-    func submit(_ listing: Listing) {
+    func submit(_ listing: V2Listing) {
         let cancelled = LoopMessage.read(number: listing.number, ReadResult(.unavailable(.stopped), index: 0))
         submit(from: listing.encoder?.client ?? [], listing.cancellation, ifWithdrawn: cancelled) { self.serve(listing) }
     }
 
-    func submit(_ scan: WatchScan) {
+    func submit(_ scan: V2WatchScan) {
         submit(from: [], scan.cancellation, ifWithdrawn: .watchRejected(scan.token, scan.path)) { self.serve(scan) }
     }
 
@@ -88,7 +66,7 @@ final class V2ScanWorker: @unchecked Sendable {
     /// Blocks until no scan has the state database open. Call `stop` first.
     func waitUntilIdle() { pool.waitUntilIdle() }
 
-    private func serve(_ listing: Listing) {
+    private func serve(_ listing: V2Listing) {
         let result = readResult(of: listing)
         guard case .unavailable(.diskFull) = result.outcome else {
             return environment.mailbox.post([.read(number: listing.number, result)])
@@ -98,7 +76,7 @@ final class V2ScanWorker: @unchecked Sendable {
         readWithoutFile(listing)
     }
 
-    private func readResult(of listing: Listing) -> ReadResult {
+    private func readResult(of listing: V2Listing) -> ReadResult {
         do throws(StorageError) {
             return try list(listing)
         } catch {
@@ -108,7 +86,7 @@ final class V2ScanWorker: @unchecked Sendable {
         }
     }
 
-    private func serve(_ scan: WatchScan) {
+    private func serve(_ scan: V2WatchScan) {
         do throws(StorageError) {
             try scanEvents(scan)
         } catch {
@@ -127,7 +105,7 @@ final class V2ScanWorker: @unchecked Sendable {
     // MARK: Listings
 
     /// Returns when fewer than `maxFiles` are open, or the listing is cancelled or has timed out.
-    private func waitForFileSlot(_ listing: Listing) {
+    private func waitForFileSlot(_ listing: V2Listing) {
         guard files.load(ordering: .relaxed) >= Self.maxFiles else { return }
         isWaitingForFileSlot.store(true, ordering: .relaxed)
         fileSlotChanged.wait(deadline: listing.deadline) {
@@ -136,7 +114,7 @@ final class V2ScanWorker: @unchecked Sendable {
         isWaitingForFileSlot.store(false, ordering: .relaxed)
     }
 
-    private func list(_ listing: Listing) throws(StorageError) -> ReadResult {
+    private func list(_ listing: V2Listing) throws(StorageError) -> ReadResult {
         func unavailable(_ reason: Unavailable) -> ReadResult { ReadResult(.unavailable(reason), index: 0) }
         waitForFileSlot(listing)
         if listing.cancellation.isCancelled { return unavailable(.stopped) }
@@ -181,7 +159,7 @@ final class V2ScanWorker: @unchecked Sendable {
 
     // MARK: Past events
 
-    private func scanEvents(_ scan: WatchScan) throws(StorageError) {
+    private func scanEvents(_ scan: V2WatchScan) throws(StorageError) {
         var scan = scan
         let reader = try environment.fileLock.beginRead(of: environment.directory.stateDatabase)
         defer { reader.close() }
@@ -208,7 +186,7 @@ final class V2ScanWorker: @unchecked Sendable {
         register(scan)
     }
 
-    private func postResult(_ scan: WatchScan, _ lookup: EventLookup, _ index: UInt64) {
+    private func postResult(_ scan: V2WatchScan, _ lookup: EventLookup, _ index: UInt64) {
         environment.mailbox.postWithBackpressure([.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
     }
 }

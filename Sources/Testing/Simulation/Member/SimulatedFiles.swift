@@ -56,6 +56,9 @@ final class SimulatedFiles: ReplicaFiles {
     /// Freezes the state in one step and reads it in a later one, so that flushes and checkpoints come between.
     func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
         loop.run(after: loop.random.within(1_000...10_000)) { [self] (member) throws(StorageError) in
+            guard member.isStateOpen else {
+                return completion(.failure(CopyFailure("a snapshot is installed", isDiskFull: false)))
+            }
             member.frozenStates[number] = try member.stateWriter.freeze(savingIn: loop.host.directory.transfer)
             loop.post(.stateDurable(member.stateWriter.durable.index))
             loop.run(after: loop.random.within(1_000...300_000)) { [self] (member) throws(StorageError) in

@@ -7,9 +7,10 @@ import StateStore
 import StateTransfer
 import StorageFiles
 import TestDoubles
+import Workers
 
 /// One process of a member: the real `Replica` on a simulated event loop, with simulated threads that run in steps of simulated
-/// duration. The stores and the state machine are the real ones, on a simulated disk.
+/// duration. The workers, the stores and the state machine are the real ones, on a simulated disk.
 ///
 /// The replica holds the loop and the threads. They hold no store and get this object only for the duration of a step, so the
 /// files are closed as soon as the process ends.
@@ -17,9 +18,11 @@ final class SimulatedMember {
     let replica: Replica
     let reads: SimulatedReads
     let loop: SimulatedLoop
-    let logThread: SimulatedLogThread
-    let applyThread: SimulatedApplyThread
-    let flushThread: SimulatedFlushThread
+    let workerHost: SimulatedWorkerHost
+    let logWriter: LogWriter
+    let applyWorker: ApplyWorker
+    let flushWorker: FlushWorker
+    private let readPool: SimulatedReadPool
     /// Nil if the history is off.
     let archiver: SimulatedArchiver?
     let files: SimulatedFiles
@@ -27,9 +30,11 @@ final class SimulatedMember {
 
     let log: LogStore
     let logReader: LogReader
-    private(set) var stateWriter: StateWriter
-    private(set) var stateReader: StateReader
-    private(set) var stateMachine: StateMachine
+    var stateWriter: StateWriter { flushWorker.store }
+    var stateReader: StateReader { applyWorker.reader }
+    var stateMachine: StateMachine { applyWorker.stateMachine }
+    /// False while a snapshot replaces the state database.
+    var isStateOpen: Bool { !readPool.isSuspended }
 
     /// Cached after each step, because every access to `machine` copies all of it.
     private(set) var role = RaftCore.Role.follower
@@ -60,29 +65,33 @@ final class SimulatedMember {
         startTime = loop.world.now
         log = stores.log
         logReader = try LogReader(stores.directory.log)
-        stateWriter = stores.stateWriter
-        stateReader = stores.stateReader
-        stateMachine = stores.stateMachine
         term = stores.log.hardState.term
         archiver = loop.world.settings.history.map { SimulatedArchiver($0, stores, on: loop) }
         archiver?.attach(stores.stateMachine, stores.stateWriter)
         files = SimulatedFiles(loop, archiver?.mailbox)
         links = SimulatedLinks(loop)
-        logThread = SimulatedLogThread(loop, stores.termRuns, files)
-        flushThread = SimulatedFlushThread(loop, logThread)
-        applyThread = SimulatedApplyThread(loop, logThread, flushThread)
+        readPool = SimulatedReadPool(loop)
+        workerHost = SimulatedWorkerHost(loop, stores.termRuns)
+        let settings = WorkerSettings(stores.directory, drawnFrom: &loop.random)
+        flushWorker = FlushWorker(store: stores.stateWriter, settings, host: workerHost)
+        applyWorker = ApplyWorker(
+            stores.stateMachine, stores.stateReader, flushWorker: flushWorker, detached: readPool, settings, host: workerHost)
+        let eraser = LogEraser(retention: 0, host: workerHost)
+        logWriter = LogWriter(store: stores.log, eraser: eraser, flushWorker: flushWorker, settings, host: workerHost)
+        let queues = SimulatedQueues(loop, workerHost)
         let host = ReplicaHost(
-            run: loop.world.random.next(), timers: loop, log: logThread, state: applyThread, files: files, network: links,
+            run: loop.world.random.next(), timers: loop, log: queues, state: queues, files: files, network: links,
             logEvent: { loop.world.running(loop.process)?.observe($0) },
             // The replica cannot continue, and neither can the run.
             fail: { preconditionFailure("simulation: seed \(loop.world.seed): \(loop.id): \($0)") },
             onRemoved: { loop.world.schedule(after: 0, .heal(.membership, loop.id)) })
         replica = Replica(
             loop.world.settings.configuration(of: loop.id), try stores.stored(isDiverged: loop.host.isDiverged), host: host)
-        reads = SimulatedReads(replica, loop, applyThread.readPool)
+        reads = SimulatedReads(replica, loop, readPool)
     }
 
     func start() {
+        for worker in [WorkerRole.flush, .apply, .log] { workerHost.wake(worker) }
         replica.start { [weak self] in self?.isPublished = true }
         links.connect()
         if loop.host.reference != nil { world.scheduleScrub(of: self) }
@@ -94,24 +103,10 @@ final class SimulatedMember {
         _ = replica.stop()
         reads.pending.handleNewView()
         loop.stop()
-        applyThread.stop()
     }
 
     /// Whether the log thread or the flush thread has found the disk full.
-    var hasDetectedFullDisk: Bool { logThread.isDiskFull || flushThread.isDiskFull }
-
-    /// Replaces the state database with the staged snapshot.
-    func swapState() throws(StorageError) {
-        stateReader.close()
-        try stateWriter.close()
-        try SnapshotInstall.swap(in: directory)
-        let old = stateMachine
-        stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: World.maxV2Events)
-        stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
-        stateMachine = try StateMachine(reader: stateReader, maxV2Events: World.maxV2Events)
-        (stateMachine.watched, stateMachine.wantsPrevious) = (old.watched, old.wantsPrevious)
-        archiver?.attach(stateMachine, stateWriter)
-    }
+    var hasDetectedFullDisk: Bool { !workerHost.stalledFiles.isEmpty }
 
     // MARK: Checks
 
@@ -178,6 +173,19 @@ final class SimulatedMember {
                 world.checks.report("false alarm", "\(id): \(finding)")
             }
         }
+    }
+}
+
+extension WorkerSettings {
+    /// Limits so small that short runs see backlogs, split batches and full write buffers.
+    fileprivate init(_ directory: DataDirectory, drawnFrom random: inout SimulatedRandom) {
+        self.init(directory, maxV2Events: World.maxV2Events, fileLock: StateFileLock())
+        maxQueuedBytes = random.pick([8 << 10, 64 << 10])
+        maxBatchResults = 1 + random.below(20)
+        maxBufferBytes = random.pick([16 << 10, .max, .max])
+        expirySlice = 5
+        compactionSlice = 1 + random.below(100)
+        maxReadBytes = random.pick([1 << 10, 16 << 10, 1 << 20])
     }
 }
 

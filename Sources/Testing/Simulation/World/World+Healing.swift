@@ -51,7 +51,7 @@ extension World {
     private func checkpointedState(of member: SimulatedMember) -> [UInt8]? {
         var bytes: [UInt8]?
         step(member.process) { (member) throws(StorageError) in
-            guard try member.stateWriter.reclaimSpace() else { return }
+            guard member.isStateOpen, try member.stateWriter.reclaimSpace() else { return }
             let path = member.directory.stateDatabase
             bytes = SimulatedDisk.files.read(path, 0, FileOperations.size(path) ?? 0)
         }

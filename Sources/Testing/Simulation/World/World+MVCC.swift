@@ -111,7 +111,7 @@ extension World {
     /// Reads the next part of the history directly from the state of a random member, even one that serves no clients.
     func watch(_ number: Int) {
         defer { schedule(after: isQuiet ? 60_000_000 : random.skewed(10_000...5_000_000), .watch(number)) }
-        let members = runningMembers.filter { $0.pausedUntil <= now && $0.loop.host.reference == nil }
+        let members = runningMembers.filter { $0.pausedUntil <= now && $0.isStateOpen && $0.loop.host.reference == nil }
         guard !members.isEmpty else { return }
         step(random.pick(members).process) { (member: SimulatedMember) throws(StorageError) in
             let (current, compacted) = member.stateMachine.revisions

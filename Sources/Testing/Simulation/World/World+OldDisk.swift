@@ -81,7 +81,7 @@ extension World {
             guard let member = host.member, member.pausedUntil <= now, member.log.hardState.term >= term else { return false }
             let core = member.machine.core
             if core.configuration != old.configuration || (core.term == term && core.role == .candidate) { return false }
-            if old.configuration.voters.contains(member.id), member.logThread.holds(tail) { holders += 1 }
+            if old.configuration.voters.contains(member.id), member.workerHost.logObserver.holds(tail) { holders += 1 }
         }
         return holders >= old.configuration.quorum
     }

@@ -5,6 +5,7 @@ import ReplicaCore
 import StateStore
 import StorageFiles
 import Synchronization
+import Workers
 
 /// The apply thread's part of reading past events and the keys of large leases. It answers what is in the write buffers, and
 /// detaches the rest for the pool of scans.
@@ -12,24 +13,16 @@ import Synchronization
 /// A query is detached only when the pool is about to run it, because it then holds the events of its unflushed end.
 ///
 /// `@unchecked Sendable`: confined to the apply thread. Jobs use only the constants, which are Sendable themselves.
-final class CatchUpReads: @unchecked Sendable {
-    enum Request: Sendable {
-        /// Reads past revisions for a group of unsynced watchers.
-        case revisions(CatchUpQuery)
-        /// Lists the keys of a large lease. All entries that were applied before the request are flushed.
-        case leaseKeys(LeaseKeyQuery, below: RangeLimit)
-    }
-
+final class CatchUpReads: DetachedReads, @unchecked Sendable {
     private let pools: ReadPools
+    private let v2Scans: V2ScanWorker
     private let wakeApplyThread: @Sendable () -> Void
     /// The scans that are detached and have not ended.
     private let runningScans = Atomic<Int>(0)
-    private var waitingScans = Deque<Request>()
+    private var waitingScans = Deque<CatchUpRequest>()
     /// Leases are listed one at a time, because the keys of each may take a quarter of the memory budget.
-    private var waitingLeases = Deque<Request>()
+    private var waitingLeases = Deque<CatchUpRequest>()
     private let isListingLease = Atomic<Bool>(false)
-    /// The jobs for `submitJobs`.
-    private var newScans: [ReadPool.Job] = []
 
     private static let maxRunningScans = 8
     /// The limits for one catch-up query, after which other work runs.
@@ -39,13 +32,19 @@ final class CatchUpReads: @unchecked Sendable {
     /// A larger revision is read in pieces.
     private static let revisionPieceLimit = RangeLimit(keys: ApplyWorker.largeDeletionLimit.keys, bytes: 8 << 20)
 
-    init(_ pools: ReadPools, wakeApplyThread: @escaping @Sendable () -> Void) {
+    init(_ pools: ReadPools, v2Scans: V2ScanWorker, wakeApplyThread: @escaping @Sendable () -> Void) {
         self.pools = pools
+        self.v2Scans = v2Scans
         self.wakeApplyThread = wakeApplyThread
     }
 
-    /// Returns the result if there is one already.
-    func handle(_ request: Request, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
+    func suspend() { pools.suspend() }
+    func resume(_ machine: StateMachine) throws(StorageError) { try pools.resume(machine) }
+    func beginStep(_ machine: StateMachine) { pools.beginTurn(machine) }
+    func submit(_ listing: V2Listing) { v2Scans.submit(listing) }
+    func submit(_ scan: V2WatchScan) { v2Scans.submit(scan) }
+
+    func handle(_ request: CatchUpRequest, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
         if case .revisions(let query) = request {
             guard machine.isRevisionStored(from: query.from, cursor: query.cursor) else {
                 return try readRevisions(query, machine)
@@ -58,8 +57,9 @@ final class CatchUpReads: @unchecked Sendable {
         return nil
     }
 
-    /// Detaches the scans for which there is room now.
-    func startScans(_ machine: StateMachine) throws(StorageError) {
+    /// Detaches the scans for which there is room now. The results of all applied entries have been posted, so the event loop
+    /// never gets a result that is ahead of it.
+    func endStep(_ machine: StateMachine) throws(StorageError) {
         if !waitingLeases.isEmpty, !isListingLease.exchange(true, ordering: .sequentiallyConsistent) {
             waitingScans.append(waitingLeases.removeFirst())
         }
@@ -68,14 +68,7 @@ final class CatchUpReads: @unchecked Sendable {
         }
     }
 
-    /// Hands the new jobs to the pool. The results of all applied entries must have been posted, so that the event loop never
-    /// gets a result that is ahead of it.
-    func submitJobs() {
-        for job in newScans { _ = pools.scans.submit(job, from: []) }
-        newScans = []
-    }
-
-    private func start(_ request: Request, _ machine: StateMachine) throws(StorageError) {
+    private func start(_ request: CatchUpRequest, _ machine: StateMachine) throws(StorageError) {
         switch request {
         case .revisions(let query):
             let catchUp = machine.detachCatchUp(
@@ -117,7 +110,7 @@ final class CatchUpReads: @unchecked Sendable {
             Failpoint.hit("tree.read.scan")
             return .message(try body(file))
         }
-        newScans.append(job)
+        _ = pools.scans.submit(job, from: [])
     }
 
     /// The unflushed end of a short catch-up, which etcd would send in one response with its start.

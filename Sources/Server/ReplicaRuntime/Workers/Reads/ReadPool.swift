@@ -5,6 +5,7 @@ import NIOConcurrencyHelpers
 import ReplicaCore
 import StateStore
 import StorageFiles
+import Workers
 
 /// A queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
 ///
@@ -204,7 +205,7 @@ final class ReadPool: Sendable {
             let needsThreads = isSlow && (hasLowPriority || hasWaitedForDisk(since: &usage, nanoseconds))
             state.withLockedValue { $0.fastJobsNeeded = needsThreads ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1) }
             if needsThreads { wakeThreads() }
-            if needsThreads || results.bytes > ApplyWorker.largeResultBytes || results.count == Self.jobsPerThread {
+            if needsThreads || results.bytes > ApplyOutbox.largeResultBytes || results.count == Self.jobsPerThread {
                 try file.endRead()
                 results.post(to: environment.mailbox)
             }

@@ -2,6 +2,7 @@ import MVCC
 import ReplicaCore
 import StateStore
 import StorageFiles
+import Workers
 
 import struct NIOConcurrencyHelpers.NIOLockedValueBox
 

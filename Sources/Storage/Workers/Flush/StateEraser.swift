@@ -6,7 +6,7 @@ import Synchronization
 /// Runs an `ErasurePass` between flushes, for defragmentations and for the `Forgetter`.
 ///
 /// `@unchecked Sendable`: confined to the flush thread, except for `requests` and `onForgetting`.
-final class StateEraser: @unchecked Sendable {
+package final class StateEraser: @unchecked Sendable {
     private struct Request {
         /// A client gets an error if the pass is held up. The `Forgetter` waits, also for the transfers of earlier states.
         let isClient: Bool
@@ -18,7 +18,8 @@ final class StateEraser: @unchecked Sendable {
     }
 
     /// Called with the state's latest `Forgetting`, whether an entry, a snapshot or the start has brought it.
-    let onForgetting = Hook<Forgetting>()
+    package let onForgetting = Hook<Forgetting>()
+    private let host: any WorkerHost
     private var reported = Forgetting()
     private let requests = Mutex<[Request]>([])
     /// The compaction whose rows must be deleted before the current pass; nil if no pass is wanted.
@@ -31,8 +32,10 @@ final class StateEraser: @unchecked Sendable {
     private static let retryNanoseconds: Int64 = 250_000_000
     private static let clientTimeoutNanoseconds: Int64 = 30_000_000_000
 
+    init(host: any WorkerHost) { self.host = host }
+
     var isPending: Bool { requests.withLock { !$0.isEmpty } }
-    var isRunning: Bool { pass != nil && WallClock.monotonic >= notBefore }
+    var isRunning: Bool { pass != nil && host.monotonic >= notBefore }
 
     /// If so, the flush thread retries a compaction that a full disk has ended. The next flush may never come.
     func awaitsCompaction(of store: StateWriter) -> Bool { !store.isCompacted(upTo: compacted ?? .min) }
@@ -65,7 +68,7 @@ final class StateEraser: @unchecked Sendable {
             (compacted, pass) = (nil, nil)
             return
         }
-        let now = WallClock.monotonic
+        let now = host.monotonic
         if compacted == nil {
             (compacted, lastProgress) = (store.state.revisions.compacted, now)
             // No client may hold up an erasure. Its watch ends as compacted, and its read starts again.
@@ -78,7 +81,7 @@ final class StateEraser: @unchecked Sendable {
             // The pages that the vacuum returns need no zeros.
             lastProgress = now
         } else if now >= notBefore {
-            if try advance(store) { lastProgress = now } else { notBefore = WallClock.monotonic + Self.retryNanoseconds }
+            if try advance(store) { lastProgress = now } else { notBefore = host.monotonic + Self.retryNanoseconds }
         }
         guard now - lastProgress > Self.clientTimeoutNanoseconds else { return }
         failClients(.failed("a long read or a full disk keeps deleted values in tree.db; remove the cause, and defragment again"))

@@ -1,5 +1,5 @@
-import Background
 import Codec
+import DequeModule
 import Raft
 import RaftLog
 import ReplicaCore
@@ -8,14 +8,13 @@ import StateTransfer
 import StorageFiles
 import Synchronization
 
-/// The log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
+/// The work of the log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
 ///
 /// Between commits it only compacts and checkpoints the log, and reads the entries to apply that are no longer in memory.
 ///
-/// `@unchecked Sendable`: confined to its thread, except for `inbox`, `readerGuard`, the mutex, the atomics and the closures, which are
-/// Sendable themselves.
-final class LogWriter: @unchecked Sendable {
-    enum Item: Sendable {
+/// `@unchecked Sendable`: the store and the variables are confined to the thread that calls `step`; the rest is thread-safe.
+package final class LogWriter: @unchecked Sendable {
+    package enum Item: Sendable {
         case persist(PersistRequest)
         /// Replaces the log and the state with a snapshot, after all earlier requests are written.
         case install(IncomingSnapshot)
@@ -24,23 +23,28 @@ final class LogWriter: @unchecked Sendable {
         case stop
     }
 
-    private let inbox = Inbox<Item>()
+    /// The items that have arrived and are not done.
+    private var queue = Deque<Item>()
+    /// The requests of the next transaction. They precede `queue`, and stay the same while their write is stalled.
+    private var group: [PersistRequest] = []
     private let store: LogStore
-    let readerGuard: LongReaderGuard
-    let progress = DiskProgress()
+    package let readerGuard: LongReaderGuard
+    private var retry = WriteRetry()
     private let eraser: LogEraser
     /// The files that a commit goes to; checked before each one.
     private let dataFiles: FilePresence
     /// Checked at each inspection.
     private let lockFiles: FilePresence
+    private var hasLockFiles = true
     /// Monotonic nanoseconds.
     private var nextInspection: Int64 = 0
-    private var lastWrite = WallClock.monotonic
+    private var lastWrite: Int64
     private let logDirectory: String
     private let isOnStateDisk: Bool
-    private let applyWorker: ApplyWorker
-    private let environment: WorkerEnvironment
-    /// The index up to which the log is to be compacted; 0: none. Not an item of the inbox, because a write that waits for disk
+    private let flushWorker: FlushWorker
+    private let settings: WorkerSettings
+    private let host: any WorkerHost
+    /// The index up to which the log is to be compacted; 0: none. Not an item, because a write that waits for disk
     /// space must be able to compact the log.
     private let compactionTarget = Atomic<UInt64>(0)
     /// No item either: a member that starts on a full disk must apply its log while its vote waits.
@@ -55,82 +59,88 @@ final class LogWriter: @unchecked Sendable {
     private let committed = Atomic<UInt64>(0)
     /// Set at shutdown, so that the thread stops waiting.
     private let isStopping = Atomic<Bool>(false)
-    private let stopRequested = Condition()
 
-    init(store: LogStore, eraser: LogEraser, applyWorker: ApplyWorker, _ environment: WorkerEnvironment) {
+    package init(store: LogStore, eraser: LogEraser, flushWorker: FlushWorker, _ settings: WorkerSettings, host: any WorkerHost) {
         (self.store, self.eraser) = (store, eraser)
-        let paths = environment.directory
-        readerGuard = LongReaderGuard(file: paths.log, logEvent: environment.logEvent)
+        let paths = settings.directory
+        readerGuard = LongReaderGuard(file: paths.log)
         (logDirectory, isOnStateDisk) = (paths.logDirectory, paths.isLogOnStateDisk)
         dataFiles = FilePresence([paths.log, paths.log + "-wal"])
         lockFiles = FilePresence([paths.lockFile, paths.log + "-shm"])
-        self.applyWorker = applyWorker
-        self.environment = environment
+        lastWrite = host.monotonic
+        self.flushWorker = flushWorker
+        self.settings = settings
+        self.host = host
     }
 
-    func submit(_ item: Item) { inbox.submit(item) }
+    package func submit(_ item: Item) { host.submit(toLog: item) }
 
     /// Requests log compaction up to `index`, which must be durable in the state database. Callable from any thread.
-    func requestCompaction(upTo index: Index) {
+    package func requestCompaction(upTo index: Index) {
         compactionTarget.max(index.value, ordering: .relaxed)
-        inbox.wake()
+        host.wake(.log)
     }
 
     /// Reads committed, durable entries for the event loop: at least one, and as many as fit in `maxReadBytes`. Only one read may be
     /// outstanding.
-    func requestRead(after index: Index, upTo: Index) {
+    package func requestRead(after index: Index, upTo: Index) {
         requestedRead.withLock { $0 = (index, upTo) }
-        inbox.wake()
+        host.wake(.log)
     }
 
     /// Records the commit index for the hard state. It is stored with the next write, so the thread is not woken.
-    func recordCommitIndex(committed index: Index) { committed.store(index.value, ordering: .relaxed) }
+    package func recordCommitIndex(committed index: Index) { committed.store(index.value, ordering: .relaxed) }
 
     /// Ends the thread after it has written all queued requests, or immediately on a full disk.
-    func stop() {
+    package func stop() {
         isStopping.store(true, ordering: .relaxed)
-        stopRequested.notifyAll()
-        inbox.submit(.stop)
+        submit(.stop)
     }
 
-    /// The thread's body; returns after `stop`.
-    func run() {
-        store.startPrefetching()
-        do {
-            var shouldContinue = true
-            while shouldContinue {
-                let untilStep = isCompacting ? 1 + Int(pace.delay(at: WallClock.monotonic) / 1_000_000) : .max
-                let items = progress.whileIdle {
-                    inbox.takeAll(timeoutMilliseconds: min(untilStep, WriteRetry.inspectionMilliseconds))
-                }
-                shouldContinue = try process(items)
-                if shouldContinue { shouldContinue = try maintain() }
-            }
-            try closeStore()
-        } catch {
-            environment.fail(error)
-        }
-    }
-
-    /// Returns false if the thread must end.
-    private func process(_ items: [Item]) throws(StorageError) -> Bool {
-        var shouldContinue = true
-        var requests: [PersistRequest] = []
+    /// Writes the items, and then runs the maintenance that is due.
+    package func step(_ items: [Item]) throws(StorageError) -> NextStep {
+        queue.append(contentsOf: items)
+        if let due = retry.nextAttempt, host.monotonic < due, !isStopping.load(ordering: .relaxed) { return .wait(until: due) }
         // First, because a snapshot among the items would remove the entries.
         try readRequested()
-        for item in items {
-            switch item {
-            case .persist(let request): requests.append(request)
-            case .install(let incoming):
-                guard try write(requests), try install(incoming) else { return false }
-                requests = []
-            case .installed:
-                guard try retryingWhileStalled({ () throws(StorageError) in try store.finishInstall() }) else { return false }
-            case .stop: shouldContinue = false
-            }
+        guard try requireLockFilesAgain(), try processQueue(), try maintain() else {
+            if let due = retry.nextAttempt { return .wait(until: due) }
+            try closeStore()
+            return .stopped
         }
-        return try write(requests) && shouldContinue
+        assert(queue.isEmpty && group.isEmpty && retry.nextAttempt == nil, "log: only a stall leaves work for the next step")
+        let now = host.monotonic
+        let untilStep = isCompacting ? Self.minCompactionPauseNanoseconds + pace.delay(at: now) : .max
+        return .wait(until: now + min(untilStep, WriteRetry.inspectionNanoseconds))
     }
+
+    private static let minCompactionPauseNanoseconds: Int64 = 1_000_000
+
+    /// Returns false, like the other steps below, if it has stalled or the thread must end.
+    private func processQueue() throws(StorageError) -> Bool {
+        guard try writeGroup() else { return false }
+        while let item = queue.first {
+            switch item {
+            case .persist:
+                takeGroup()
+                guard try writeGroup() else { return false }
+                continue
+            case .install(let incoming): guard try install(incoming) else { return false }
+            case .installed: guard try attempt({ () throws(StorageError) in try store.finishInstall() }) else { return false }
+            case .stop: return false
+            }
+            queue.removeFirst()
+        }
+        return true
+    }
+
+    private func requireLockFiles() throws(StorageError) -> Bool {
+        hasLockFiles = try attempt { () throws(StorageError) in try lockFiles.require() }
+        return hasLockFiles
+    }
+
+    /// Once an inspection has failed, nothing is written until one succeeds.
+    private func requireLockFilesAgain() throws(StorageError) -> Bool { hasLockFiles ? true : try requireLockFiles() }
 
     /// After this long without a write, free pages beyond `idleFreePageBytes` are returned to the file system.
     private static let idleNanoseconds: Int64 = 5_000_000_000
@@ -138,45 +148,45 @@ final class LogWriter: @unchecked Sendable {
     /// Under load the free space is measured after this many bytes, because it can change faster than inspections come.
     private static let bytesBetweenMeasurements = 512 << 10
 
-    /// Runs compaction, checkpoints and the periodic inspection between commits. Returns false if the thread must end.
+    /// Runs compaction, checkpoints and the periodic inspection between commits.
     private func maintain() throws(StorageError) -> Bool {
-        let now = WallClock.monotonic
+        let now = host.monotonic
         let mustInspect = now >= nextInspection
         if mustInspect { isCompactionBlocked = false }
         let isStepDue = isCompacting && pace.delay(at: now) == 0
         if mustInspect || isStepDue {
-            guard try retryingWhileStalled({ () throws(StorageError) in try lockFiles.require() }) else { return false }
+            guard try requireLockFiles() else { return false }
         }
         if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
-        let isIdleStep = isStepDue && WritePacer.rule.withLockedValue { $0.isLogIdle(at: now) }
+        let isIdleStep = isStepDue && now - lastWrite >= PacingRule.idleNanoseconds
         if isStepDue {
-            let start = WallClock.monotonic
+            let start = host.monotonic
             let hasMore = try compactStep {
-                pace.endsStep(freedBytes: $0, nanoseconds: WallClock.monotonic - start, isLogIdle: isIdleStep)
+                pace.endsStep(freedBytes: $0, nanoseconds: host.monotonic - start, isLogIdle: isIdleStep)
             }
             // This thread cannot sleep, and its steps delay commits without counting as slow ones, so they get the lowest rate.
-            pace.recordStep(next: WallClock.monotonic + PacingRule.intervals.upperBound, isLast: !hasMore)
+            pace.recordStep(next: host.monotonic + PacingRule.intervals.upperBound, isLast: !hasMore)
         }
         // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
         // The scattered pages of idle steps must not pile up for the first checkpoint under load.
         do { try store.checkpointIfDue(early: isIdleStep) } catch .diskFull {} catch { throw error }
         if mustInspect {
-            // Earlier than the timeout of the inbox, so that an idle thread inspects each time it wakes.
-            nextInspection = now + Int64(WriteRetry.inspectionMilliseconds) * 900_000
+            // Earlier than the next step, so that an idle thread inspects each time it wakes.
+            nextInspection = now + WriteRetry.inspectionNanoseconds / 10 * 9
             updateStoreCommitIndex()
             try eraser.step(store, at: now)
             try reclaimExcess(isIdle: now - lastWrite >= LogWriter.idleNanoseconds)
         }
-        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
+        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget, host: host)
         return true
     }
 
     private func measureSpace() {
         bytesUnmeasured = 0
-        let budget = SpaceBudget(diskOf: logDirectory)
+        let budget = host.spaceBudget(diskOf: logDirectory)
         guard budget != store.budget else { return }
         store.budget = budget
-        environment.mailbox.post([.logBytesAllowed(budget.logBytes)])
+        host.post([.logBytesAllowed(budget.logBytes)])
     }
 
     private func reclaimExcess(isIdle: Bool) throws(StorageError) {
@@ -200,18 +210,17 @@ final class LogWriter: @unchecked Sendable {
         try store.close()
     }
 
-    /// Returns false if the write is stalled and the thread must end.
     private func install(_ incoming: IncomingSnapshot) throws(StorageError) -> Bool {
-        let directory = environment.directory
+        let directory = settings.directory
         guard
-            try retryingWhileStalled({ () throws(StorageError) in
+            try attempt({ () throws(StorageError) in
                 // An earlier attempt may already have staged the file.
                 if FileOperations.exists(incoming.path) { try SnapshotInstall.stage(incoming.path, in: directory) }
                 try store.beginInstall(at: incoming.manifest.link, stateHash: incoming.manifest.stateHash)
             })
         else { return false }
         compactionTarget.store(0, ordering: .relaxed)
-        applyWorker.submit(.install(incoming.manifest) { [inbox] in inbox.submit(.installed) })
+        host.submit(toApply: .install(incoming.manifest))
         return true
     }
 
@@ -224,26 +233,22 @@ final class LogWriter: @unchecked Sendable {
 
     private func updateStoreCommitIndex() { store.advanceCommitIndex(Index(committed.load(ordering: .relaxed))) }
 
-    /// Returns false if the write is stalled and the thread must end.
-    private func write(_ pending: [PersistRequest]) throws(StorageError) -> Bool {
-        // Bound the size of a transaction: the WAL keeps the size of the largest one, and all of its responses are sent at once.
-        var group: [PersistRequest] = []
+    /// Bounds the size of a transaction: the WAL keeps the size of the largest one, and all of its responses are sent at once.
+    private func takeGroup() {
+        precondition(group.isEmpty, "log: requests are written in order")
         var bytes = 0
-        for item in pending {
-            let size = item.entries.bytes
-            if !group.isEmpty, bytes + size > min(LogWriter.transactionBytes, store.budget.walBytes) {
-                guard try writeGroup(group) else { return false }
-                (group, bytes) = ([], 0)
-            }
-            group.append(item)
-            bytes += size
+        while case .persist(let request) = queue.first {
+            bytes += request.entries.bytes
+            if !group.isEmpty, bytes > min(LogWriter.transactionBytes, store.budget.walBytes) { return }
+            group.append(request)
+            queue.removeFirst()
         }
-        return try writeGroup(group)
     }
 
     private static let transactionBytes = 8 << 20
 
-    private func writeGroup(_ requests: [PersistRequest]) throws(StorageError) -> Bool {
+    private func writeGroup() throws(StorageError) -> Bool {
+        let requests = group
         guard let ticket = requests.last?.ticket else { return true }
         updateStoreCommitIndex()
         let entries = LogWriter.entries(of: requests)
@@ -251,21 +256,21 @@ final class LogWriter: @unchecked Sendable {
         var messages: [LoopMessage] = []
         // An empty request only waits for the earlier ones.
         if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {
-            let start = WallClock.monotonic
+            let start = host.monotonic
             guard
-                try retryingWhileStalled({ () throws(StorageError) in
-                    store.bytesReservedForState = isOnStateDisk ? applyWorker.flushWorker.bytesNeeded : 0
-                    try store.write(changes)
+                try attempt({ () throws(StorageError) in
+                    store.bytesReservedForState = isOnStateDisk ? flushWorker.bytesNeeded : 0
+                    try host.write(changes, to: store)
                 })
             else { return false }
-            lastWrite = WallClock.monotonic
-            WritePacer.rule.withLockedValue { $0.recordCommit(from: start, to: lastWrite) }
+            lastWrite = host.monotonic
             bytesUnmeasured += entries.bytes
             if isCompacting { pace.recordAppend(bytes: entries.bytes, allowance: min(64 << 20, store.budget.walBytes)) }
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
         messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
-        environment.mailbox.post(messages)
+        host.post(messages)
+        group = []
         return true
     }
 
@@ -283,46 +288,44 @@ final class LogWriter: @unchecked Sendable {
 
     private func readRequested() throws(StorageError) {
         guard let (index, upTo) = requestedRead.withLock({ $0.take() }) else { return }
-        let entries = try store.entries(after: index, limit: Int(upTo.value - index.value), bytes: LogWriter.maxReadBytes)
+        let entries = try store.entries(after: index, limit: Int(upTo.value - index.value), bytes: settings.maxReadBytes)
         guard entries.first?.index == index.next else {
             throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
         }
-        environment.mailbox.post([.entriesRead(entries)])
+        host.post([.entriesRead(entries)])
     }
 
-    private static let maxReadBytes = 8 << 20
-
-    /// Retries `body` while the disk is full or the write is stalled for another transient reason.
+    /// Runs `body`. If the disk is full or the write stalls for another transient reason, it schedules the next attempt.
     ///
-    /// The data has already been proposed and must be written next; the loop rejects new writes meanwhile. Returns false if the
-    /// thread must end instead. No quorum has counted on these writes, so nothing is lost.
-    private func retryingWhileStalled(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
-        var retry = WriteRetry()
-        while true {
-            do {
-                try dataFiles.require()
-                try body()
-                if retry.reported != nil { environment.mailbox.post([.writeStalled(.log, nil)]) }
-                return true
-            } catch {
-                guard let reason = error.writeStall else { throw error }
-                if isStopping.load(ordering: .relaxed) {
-                    // The last flush must not wait for entries that this thread will never write.
-                    environment.mailbox.post([.writeStalled(.log, reason)])
-                    return false
-                }
-                if reason == .removed { try store.rescueWAL() }
-                if retry.recordFailure(reason) {
-                    environment.mailbox.post([.writeStalled(.log, reason)])
-                    if reason == .locked { readerGuard.reportLockHolder() }
-                }
-                if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
-                if reason == .diskFull { try readRequested() }
-                progress.whileIdle {
-                    stopRequested.wait(deadline: WriteRetry.nextAttempt) { isStopping.load(ordering: .relaxed) }
-                }
-            }
+    /// The data has already been proposed and must be written next; the loop rejects new writes meanwhile. At shutdown there is no
+    /// further attempt. No quorum has counted on these writes, so nothing is lost.
+    private func attempt(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
+        do {
+            try dataFiles.require()
+            try body()
+        } catch {
+            guard let reason = error.writeStall else { throw error }
+            try handleStall(reason)
+            return false
         }
+        if retry.reported != nil { host.post([.writeStalled(.log, nil)]) }
+        retry = WriteRetry()
+        return true
+    }
+
+    private func handleStall(_ reason: WriteStall) throws(StorageError) {
+        if isStopping.load(ordering: .relaxed) {
+            retry = WriteRetry()
+            // The last flush must not wait for entries that this thread will never write.
+            return host.post([.writeStalled(.log, reason)])
+        }
+        if reason == .removed { try store.rescueWAL() }
+        if retry.recordFailure(reason) {
+            host.post([.writeStalled(.log, reason)])
+            if reason == .locked { readerGuard.reportLockHolder(to: host) }
+        }
+        if reason == .diskFull, retry.shouldReclaim { try reclaimAll() }
+        retry.pause(from: host.monotonic)
     }
 
     /// Frees all the space that the log can do without.
@@ -335,7 +338,7 @@ final class LogWriter: @unchecked Sendable {
             while try compactStep() {}
             try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
         }
-        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
+        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget, host: host)
     }
 
     /// Runs one step of the requested compaction. Returns true if more can be deleted now; on a full disk the request stays
@@ -345,7 +348,7 @@ final class LogWriter: @unchecked Sendable {
         guard target > 0 else { return false }
         // A request from before a snapshot was installed deletes nothing, and must not report the snapshot's position.
         let before = store.compactionPoint
-        defer { if store.compactionPoint != before { environment.mailbox.post([.logCompacted(store.compactionPoint.position)]) } }
+        defer { if store.compactionPoint != before { host.post([.logCompacted(store.compactionPoint.position)]) } }
         do {
             guard try store.compactStep(upTo: Index(target), shouldStop: shouldStop) else { return true }
         } catch {
@@ -365,8 +368,13 @@ final class LogWriter: @unchecked Sendable {
 ///     flush thread   closes it too, swaps the files and opens the new one
 ///     apply thread   continues with the new state database
 ///     log thread     clears the record of the pending swap
-struct IncomingSnapshot: Sendable {
+package struct IncomingSnapshot: Sendable {
     /// The received file.
-    let path: String
-    let manifest: CopyManifest
+    package let path: String
+    package let manifest: CopyManifest
+
+    package init(path: String, manifest: CopyManifest) {
+        self.path = path
+        self.manifest = manifest
+    }
 }

@@ -1,4 +1,5 @@
-import Background
+import Codec
+import DequeModule
 import Raft
 import ReplicaCore
 import StateStore
@@ -7,20 +8,19 @@ import StorageFiles
 import Synchronization
 import V2Store
 
-/// The flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time, and checkpoints,
+/// The work of the flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time, and checkpoints,
 /// compacts and vacuums the file.
 ///
-/// `@unchecked Sendable`: `store`, `durabilityTarget`, `retriesCheckpoint`, `needsVacuum`, `isVacuuming`,
-/// `isCompacting`, `hasPinnedRows`, `compactionDebt` and `vacuumPages` are confined to its thread; the rest is Sendable itself.
-final class FlushWorker: @unchecked Sendable {
-    enum Item: Sendable {
+/// `@unchecked Sendable`: the variables are confined to the thread that calls `step`; the constants are thread-safe.
+package final class FlushWorker: @unchecked Sendable {
+    package enum Item: Sendable {
         case write(WriteBuffer)
         /// A value to deallocate. No client waits for this thread, which lowered the p99 of PUTs at 64 connections from 12 ms to 8.
         case free(any Sendable)
         /// Checkpoints regardless of the WAL's size, repeatedly if necessary, until the state is durable up to the index.
         case makeDurable(upTo: Index)
-        /// Replaces the file with the staged snapshot, then calls the closure on this thread.
-        case swap(@Sendable () -> Void)
+        /// Replaces the file with the staged snapshot.
+        case swap
         /// Starts a vacuum, even if nothing was written since the last one.
         case vacuum
         /// Calls the closure with the result of `StateWriter.freeze`.
@@ -28,27 +28,46 @@ final class FlushWorker: @unchecked Sendable {
         case stop
     }
 
-    private let inbox = Inbox<Item>()
-    let revisionPins = RevisionPins()
-    let backlog = Mutex(0.0)
-    private var store: StateWriter
-    let readerGuard: LongReaderGuard
+    private enum Phase {
+        case ready
+        /// The first item of the queue has stalled, and is tried again.
+        case stalled
+        /// The same for a swap, which has closed the store.
+        case swapping
+    }
+
+    private enum Attempt {
+        case done
+        case stalled
+        /// The thread must end, or swap in a snapshot, and so may not wait.
+        case abandoned
+    }
+
+    private var phase = Phase.ready
+    /// When maintenance is due unless an item arrives first, in monotonic nanoseconds.
+    private var idleWorkAt: Int64 = 0
+    /// The time of the first attempt to write the current buffer.
+    private var writeStart: Int64 = 0
+    /// The items that have arrived and are not done.
+    private var queue = Deque<Item>()
+    package let revisionPins = RevisionPins()
+    let bufferBacklog = Mutex(0.0)
+    package private(set) var store: StateWriter
+    package let readerGuard: LongReaderGuard
     private let presence: Mutex<FilePresence>
     /// The files of the state database that is open. Callable from any thread.
-    var files: FilePresence { presence.withLock { $0 } }
-    let compactionReport: CompactionReport
+    package var files: FilePresence { presence.withLock { $0 } }
+    package let compactionReport: CompactionReport
     private let maxBufferBytes = Atomic<Int>(.max)
     private let maxRecordedBytes = Atomic<Int>(.max)
     private let overhead = Atomic<Int>(0)
     private let needed = Atomic<Int>(0)
-    private let environment: WorkerEnvironment
+    private let settings: WorkerSettings
+    private let host: any WorkerHost
     let handoff: FlushHandoff
-    let progress = DiskProgress()
-    private let commitHook = Hook<Void>()
-    /// Set at shutdown and before a snapshot swap, respectively. Either one ends the wait for space on a full disk.
+    private var retry = WriteRetry()
+    /// Ends the wait for space on a full disk.
     private let isShuttingDown = Atomic<Bool>(false)
-    private let isSwapPending = Atomic<Bool>(false)
-    private let interrupted = Condition()
     private let total = Atomic<Int>(0)
     private let free = Atomic<Int>(0)
     /// The index up to which the state must become durable. Remembered because without new writes the request would not be
@@ -70,8 +89,8 @@ final class FlushWorker: @unchecked Sendable {
     private var compactionDebt: Int64 = 0
     private static let maxCompactionDebt: Int64 = 1_000_000_000
     private var vacuumPages = StepSize(1...256)
-    let vacuumWaiters = VacuumWaiters()
-    let eraser = StateEraser()
+    package let vacuumWaiters = VacuumWaiters()
+    package let eraser: StateEraser
 
     /// Whether the page cache may hold pages that were useful only while writes were arriving.
     private var hasCachedPages = true
@@ -82,15 +101,17 @@ final class FlushWorker: @unchecked Sendable {
     /// The additional idle time after which the file is vacuumed.
     private static let vacuumDelayMilliseconds = 4000
 
-    init(store: StateWriter, _ environment: WorkerEnvironment) {
-        handoff = FlushHandoff(to: inbox)
+    package init(store: StateWriter, _ settings: WorkerSettings, host: any WorkerHost) {
+        handoff = FlushHandoff(host: host)
+        eraser = StateEraser(host: host)
         self.store = store
-        readerGuard = LongReaderGuard(file: environment.directory.stateDatabase, logEvent: environment.logEvent)
-        presence = Mutex(FilePresence(database: environment.directory.stateDatabase))
+        readerGuard = LongReaderGuard(file: settings.directory.stateDatabase)
+        presence = Mutex(FilePresence(database: settings.directory.stateDatabase))
         // Checkpoint what the previous run left in the WAL. No caller waits for this.
         retriesCheckpoint = store.durable.index < store.state.applied.index
-        compactionReport = CompactionReport(compacted: store.state.revisions.compacted, logEvent: environment.logEvent)
-        self.environment = environment
+        compactionReport = CompactionReport(compacted: store.state.revisions.compacted)
+        self.settings = settings
+        self.host = host
         publishSize()
     }
 
@@ -99,33 +120,34 @@ final class FlushWorker: @unchecked Sendable {
         free.store(store.bytesFree, ordering: .relaxed)
     }
 
-    func submit(_ item: Item) { inbox.submit(item) }
+    package func submit(_ item: Item) { host.submit(toFlush: item) }
 
     /// Reclaims free space step by step, then calls `done` on any thread. Under load it is called after a short time, with only part
     /// of the space reclaimed, and at once if flushing is stalled.
     ///
     /// - Parameter compacted: A flushed compaction revision whose rows must be deleted first; 0 for none.
-    func vacuum(after compacted: Int64, done: @escaping @Sendable () -> Void) {
-        vacuumWaiters.add(compacted: compacted, done: done)
+    package func vacuum(after compacted: Int64, done: @escaping @Sendable () -> Void) {
+        vacuumWaiters.add(compacted: compacted, at: host.monotonic, done: done)
         // Checked after adding, so that either this or the stall completes the waiter.
-        if isStalled { vacuumWaiters.completeAll() } else { inbox.submit(.vacuum) }
+        if isStalled { vacuumWaiters.completeAll() } else { submit(.vacuum) }
     }
 
     /// Erases the rows that the flushes and compactions so far have deleted, then calls `done` on any thread.
-    func erase(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
+    package func erase(isClient: Bool, done: @escaping @Sendable (Unavailable?) -> Void) {
         eraser.add(isClient: isClient, done: done)
         // Checked after adding, so that either this or the stall itself fails the request.
         releaseWaitersIfStalled()
         submit(.vacuum)
     }
 
-    /// Frees `value` on this thread unless it has a backlog, because values would pile up while it waits for disk space.
-    func free(_ value: any Sendable) { if inbox.count < Self.maxQueuedFrees { inbox.submit(.free(value)) } }
+    /// See `StateQueue.allowFlush`.
+    package func allowFlush(upTo index: Index) { handoff.allow(upTo: index) }
 
-    private static let maxQueuedFrees = 8
-
-    /// `wake` is called after each commit.
-    func onCommit(_ wake: @escaping @Sendable () -> Void) { commitHook.set { _ in wake() } }
+    /// See `StateQueue.setFlushStall`.
+    package func setStall(_ reason: Unavailable?) {
+        handoff.setStall(reason)
+        releaseWaitersIfStalled()
+    }
 
     /// The policy for a buffer of this size, given the free disk space and the recent flushes. Callable from any thread.
     func policy(changes: Int, bytes: Int) -> FlushPolicy {
@@ -137,90 +159,92 @@ final class FlushWorker: @unchecked Sendable {
     /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any thread.
     var bytesNeeded: Int { needed.load(ordering: .relaxed) }
 
-    func beginShutdown() {
+    package func beginShutdown() {
         isShuttingDown.store(true, ordering: .relaxed)
-        interrupted.notifyAll()
-    }
-
-    /// Requests the snapshot swap and waits until the new file is open. The caller must have closed its readers.
-    func swapAndWait() {
-        let swapped = Inbox<Void>()
-        handoff.discardBuffer()
-        isSwapPending.store(true, ordering: .relaxed)
-        interrupted.notifyAll()
-        inbox.submit(.swap { swapped.wake() })
-        _ = swapped.takeAll()
+        host.wake(.flush)
     }
 
     /// The size of the database's pages at the last commit, including those still in the WAL, and the size of its free pages.
-    var bytes: (total: Int, free: Int) { (total.load(ordering: .relaxed), free.load(ordering: .relaxed)) }
+    package var bytes: (total: Int, free: Int) { (total.load(ordering: .relaxed), free.load(ordering: .relaxed)) }
 
     /// Whether flushing is stalled, in which case callers must not wait for the flush in progress.
-    var isStalled: Bool { handoff.stall != nil }
+    package var isStalled: Bool { handoff.stall != nil }
 
-    func run() { WritePacer.run(backlog: { self.isBehind ? 1 : self.backlog.withLock { $0 } }, { progress.run(processItems) }) }
+    /// The backlog for `PacingRule`. Only for the thread that calls `step`.
+    package var backlog: Double { isBehind ? 1 : bufferBacklog.withLock { $0 } }
 
     private var isBehind: Bool { mustAbandonWrite || !vacuumWaiters.isEmpty || isCompacting && compactionReport.isOvertaken }
 
-    private func processItems() {
-        do {
-            var isStopping = false
-            while !isStopping {
-                let (items, hasFiles) = try nextItems()
-                guard hasFiles else {
-                    isStopping = try handleWithoutFiles(items)
-                    continue
-                }
-                if items.isEmpty { try runIdleWork() } else { (needsVacuum, isVacuuming, hasCachedPages) = (true, false, true) }
-                for item in items {
-                    switch item {
-                    case .write(let buffer):
-                        let start = WallClock.monotonic
-                        try write(buffer)
-                        try compact(afterFlushOf: WallClock.monotonic - start)
-                        try vacuumStep(isIdle: false)
-                        try checkpoint(force: durabilityTarget != nil)
-                    case .free, .vacuum: break
-                    case .makeDurable(let index):
-                        durabilityTarget = max(durabilityTarget ?? index, index)
-                        try checkpoint(force: true)
-                    case .swap(let swapped):
-                        try swap()
-                        swapped()
-                    case .freeze(let done):
-                        done(try store.freeze(savingIn: environment.directory.transfer))
-                        environment.mailbox.post([.stateDurable(store.durable.index)])
-                    case .stop: isStopping = true
-                    }
-                }
-                if isStopping { vacuumWaiters.completeAll() } else { completeDueVacuumWaiters() }
-                if retriesCheckpoint, !isStopping { try checkpoint(force: true) }
-                if !isStopping {
-                    try eraser.step(store, pins: revisionPins, isCompacting: isCompacting, isVacuuming: isVacuuming)
-                }
-            }
-            eraser.failClients(.stopped)
-            try closeStore()
-        } catch {
-            environment.fail(error)
+    /// Inspects the files and the free space, then handles the items, or else runs the maintenance that is due.
+    package func step(_ items: [Item]) throws(StorageError) -> NextStep {
+        for item in items {
+            // Values must not pile up behind a stalled write.
+            if case .free = item, retry.nextAttempt != nil { continue }
+            queue.append(item)
         }
+        if let due = retry.nextAttempt, host.monotonic < due, !mustAbandonWrite { return .wait(until: due) }
+        var hasFiles = true
+        if phase == .ready {
+            let inspection = try attempt { () throws(StorageError) in try inspectSpace() }
+            if inspection == .stalled { return nextStep }
+            hasFiles = inspection == .done
+            if !queue.isEmpty {
+                (needsVacuum, isVacuuming, hasCachedPages) = (true, false, true)
+            } else if hasFiles {
+                guard host.monotonic >= idleWorkAt else { return nextStep }
+                try runIdleWork()
+            }
+        }
+        while let item = queue.first {
+            if case .stop = item { return try stop() }
+            guard try hasFiles ? handle(item) : handleWithoutFiles(item) else { return nextStep }
+            queue.removeFirst()
+            phase = .ready
+        }
+        if hasFiles {
+            completeDueVacuumWaiters()
+            if retriesCheckpoint { try checkpoint(force: true) }
+            try eraser.step(store, pins: revisionPins, isCompacting: isCompacting, isVacuuming: isVacuuming)
+        }
+        idleWorkAt = waitMilliseconds.map { host.monotonic + Int64($0) * 1_000_000 } ?? .max
+        return nextStep
     }
 
-    /// Waits for items for at most `waitMilliseconds`, and inspects the files and the free space meanwhile.
-    private func nextItems() throws(StorageError) -> (items: [Item], hasFiles: Bool) {
-        var remaining = waitMilliseconds ?? .max
-        while true {
-            let slice = min(remaining, WriteRetry.inspectionMilliseconds)
-            let items = progress.whileIdle { inbox.takeAll(timeoutMilliseconds: slice) }
-            remaining -= slice
-            Allocator.maintain()
-            let hasFiles = try retrying { () throws(StorageError) in try inspectSpace() }
-            if !hasFiles || !items.isEmpty || remaining == 0 { return (items, hasFiles) }
+    private var nextStep: NextStep {
+        assert(queue.isEmpty || retry.nextAttempt != nil, "flush: only a stall leaves items in the queue")
+        assert(store.durable.index <= store.state.applied.index, "flush: only what is committed can be durable")
+        return .wait(until: retry.nextAttempt ?? min(idleWorkAt, host.monotonic + WriteRetry.inspectionNanoseconds))
+    }
+
+    /// Returns false if the item has stalled.
+    private func handle(_ item: Item) throws(StorageError) -> Bool {
+        switch item {
+        case .write(let buffer):
+            guard try write(buffer) else { return false }
+            try compact(afterFlushOf: host.monotonic - writeStart)
+            try vacuumStep(isIdle: false)
+            try checkpoint(force: durabilityTarget != nil)
+        case .makeDurable(let index):
+            durabilityTarget = max(durabilityTarget ?? index, index)
+            try checkpoint(force: true)
+        case .swap: return try swap()
+        case .freeze(let done):
+            done(try store.freeze(savingIn: settings.directory.transfer))
+            host.post([.stateDurable(store.durable.index)])
+        case .free, .vacuum, .stop: break
         }
+        return true
+    }
+
+    private func stop() throws(StorageError) -> NextStep {
+        vacuumWaiters.completeAll()
+        eraser.failClients(.stopped)
+        try closeStore()
+        return .stopped
     }
 
     private func inspectSpace() throws(StorageError) {
-        store.limitFreeze(at: WallClock.monotonic)
+        store.limitFreeze(at: host.monotonic)
         try measureSpace(isBlocked: false)
         // Another program may take the space of a truncated WAL, and the much larger free part of the file could never be returned.
         if store.needsVacuum { return }
@@ -234,30 +258,24 @@ final class FlushWorker: @unchecked Sendable {
     private static let ampleWALBudgetBytes = 32 << 20
 
     private func measureSpace(isBlocked: Bool) throws(StorageError) {
-        try store.setBudget(SpaceBudget(diskOf: environment.path))
-        maxBufferBytes.store(store.budget.walBytes, ordering: .relaxed)
+        try store.setBudget(host.spaceBudget(diskOf: settings.directory.path))
+        maxBufferBytes.store(min(store.budget.walBytes, settings.maxBufferBytes), ordering: .relaxed)
         maxRecordedBytes.store(store.history?.maxFlushBytes ?? .max, ordering: .relaxed)
         let bytes = try isBlocked || store.blockedWALBytes > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
         needed.store(bytes, ordering: .relaxed)
-        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget)
+        readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget, host: host)
     }
 
-    /// Handles items while the files are missing and the thread may no longer wait for them. Write buffers are dropped, because
-    /// the log has their entries. Returns true when the thread must end.
-    private func handleWithoutFiles(_ items: [Item]) throws(StorageError) -> Bool {
-        var isStopping = false
-        for item in items {
-            switch item {
-            case .swap(let swapped):
-                try swap()
-                swapped()
-            case .vacuum: vacuumWaiters.completeAll()
-            case .freeze(let done): done(nil)
-            case .stop: isStopping = true
-            case .write, .free, .makeDurable: break
-            }
+    /// Like `handle`, while the files are missing and the thread may no longer wait for them. A write buffer is dropped, because
+    /// the log has its entries.
+    private func handleWithoutFiles(_ item: Item) throws(StorageError) -> Bool {
+        switch item {
+        case .swap: return try swap()
+        case .vacuum: vacuumWaiters.completeAll()
+        case .freeze(let done): done(nil)
+        case .write, .free, .makeDurable, .stop: break
         }
-        return isStopping
+        return true
     }
 
     private func closeStore() throws(StorageError) {
@@ -277,7 +295,7 @@ final class FlushWorker: @unchecked Sendable {
         if isCompacting { return }
         if hasCachedPages, !isVacuuming, vacuumWaiters.isEmpty {
             store.releaseCacheMemory()
-            Allocator.returnFreePages()
+            host.releaseMemory()
             hasCachedPages = false
         } else {
             try vacuum()
@@ -286,7 +304,7 @@ final class FlushWorker: @unchecked Sendable {
 
     private func completeDueVacuumWaiters() {
         let isVacuumed = !needsVacuum && !isCompacting && !hasPinnedRows
-        let now = WallClock.monotonic
+        let now = host.monotonic
         // A compaction that a reader, a transfer or a full disk holds up may take any time.
         vacuumWaiters.complete { isVacuumed || now >= $0.deadline && (!isCompacting || store.isCompacted(upTo: $0.compacted)) }
     }
@@ -315,22 +333,24 @@ final class FlushWorker: @unchecked Sendable {
             hasPinnedRows = true
             return
         }
-        let begin = WallClock.monotonic
-        defer { compactionDebt -= WallClock.monotonic - begin }
+        let begin = host.monotonic
+        defer { compactionDebt -= host.monotonic - begin }
         do throws(StorageError) {
             if isCompacting, try store.isCompactionAheadOfVacuum(), try vacuumStep(isIdle: false) {
                 try checkpoint(force: false)
                 if try store.isCompactionAheadOfVacuum() { return }
             }
             let compacted = store.state.revisions.compacted
-            let start = WallClock.monotonic
+            let start = host.monotonic
             let rows = store.compactedRows
             let removable = revisionPins.claimRemovable(of: compacted)
             hasPinnedRows = removable < compacted
-            isCompacting = try store.compactStep(upTo: removable) { WallClock.monotonic - start > StepSize.targetNanoseconds / 2 }
+            isCompacting = try store.compactStep(upTo: removable, maxChanges: settings.compactionSlice) {
+                host.monotonic - start > StepSize.targetNanoseconds / 2
+            }
             compactionReport.recordStep(
-                of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !hasPinnedRows
-            )
+                of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !hasPinnedRows,
+                host: host)
             if isCompacting { try checkpoint(force: false) }
         } catch .diskFull {
             // The next flush triggers another attempt.
@@ -354,7 +374,7 @@ final class FlushWorker: @unchecked Sendable {
         do {
             // If a reader blocks the truncation, it is retried later.
             guard try store.truncateWAL() else { return }
-            environment.mailbox.post([.stateDurable(store.durable.index, isIdle: true)])
+            host.post([.stateDurable(store.durable.index, isIdle: true)])
         } catch .diskFull {
             // The WAL still has everything; the next flush triggers another attempt.
         } catch { throw error }
@@ -366,9 +386,9 @@ final class FlushWorker: @unchecked Sendable {
         // Without space to move pages, a vacuum cannot reclaim any, so a stalled write only ends it.
         defer { publishSize() }
         do {
-            let start = WallClock.monotonic
+            let start = host.monotonic
             let hasMoved = try store.vacuumStep(isIdle: isIdle, maxPages: vacuumPages.count)
-            if hasMoved { vacuumPages.record(nanoseconds: WallClock.monotonic - start) }
+            if hasMoved { vacuumPages.record(nanoseconds: host.monotonic - start) }
             return hasMoved
         } catch {
             guard error.writeStall != nil else { throw error }
@@ -376,91 +396,105 @@ final class FlushWorker: @unchecked Sendable {
         }
     }
 
-    private func swap() throws(StorageError) {
-        let directory = environment.directory
+    /// Returns false if it has stalled.
+    private func swap() throws(StorageError) -> Bool {
+        precondition(handoff.isSwapPending, "flush: the readers are closed before a swap")
+        let directory = settings.directory
         let path = directory.stateDatabase
-        try closeStore()
-        while true {
-            do {
-                try environment.fileLock.withLock { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
-                let history = store.history
-                store = try StateWriter(path, maxV2Events: environment.maxV2Events)
-                store.history = history
-                break
-            } catch {
-                // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them
-                // too.
-                guard error.writeStall != nil, !isShuttingDown.load(ordering: .relaxed) else { throw error }
-                interrupted.wait(deadline: WriteRetry.nextAttempt) { isShuttingDown.load(ordering: .relaxed) }
-            }
+        if phase != .swapping { try closeStore() }
+        phase = .swapping
+        do {
+            try settings.fileLock.withLock { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
+            let history = store.history
+            store = try StateWriter(path, maxV2Events: settings.maxV2Events)
+            store.history = history
+        } catch {
+            // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them too.
+            guard error.writeStall != nil, !isShuttingDown.load(ordering: .relaxed) else { throw error }
+            retry.pause(from: host.monotonic)
+            return false
         }
+        retry = WriteRetry()
         presence.withLock { $0 = FilePresence(database: path) }
         isCompacting = true
-        handoff.discardCommits()
-        isSwapPending.store(false, ordering: .relaxed)
-        if handoff.setRetrying(false) { environment.mailbox.post([.writeStalled(.state, nil)]) }
+        if handoff.setRetrying(false) { host.post([.writeStalled(.state, nil)]) }
+        handoff.completeSwap()
+        return true
     }
 
-    private func write(_ buffer: WriteBuffer) throws(StorageError) {
+    /// Returns false if it has stalled.
+    private func write(_ buffer: WriteBuffer) throws(StorageError) -> Bool {
+        precondition(buffer.state.applied.index > store.state.applied.index, "flush: each buffer advances the state")
         let policy = policy(changes: buffer.totalChanges, bytes: buffer.totalBytes)
         // No limit can shorten the flush of a large deletion, so the next buffer may use all of its memory meanwhile.
         if buffer.hasLargeDeletion { overhead.store(0, ordering: .relaxed) }
         let deletedKeys = buffer.largeDeletionKeys
-        let begin = WallClock.monotonic
         let isLong = FlushPolicy.headroom(deletedKeys: deletedKeys) == FlushPolicy.maxHeadroom
-        if isLong { environment.logEvent(.largeDeletionStarted(keys: deletedKeys)) }
+        if phase == .ready {
+            writeStart = host.monotonic
+            if isLong { host.logEvent(.largeDeletionStarted(keys: deletedKeys)) }
+        }
         var removedHash = StateHash()
-        let isWritten = try retrying { () throws(StorageError) in
-            let start = WallClock.monotonic
+        let result = try attempt { () throws(StorageError) in
+            let start = host.monotonic
             try store.sizeCache(forDirtyBytes: policy.dirtyBytes, hasLargeDeletion: buffer.hasLargeDeletion)
-            let written = try store.measureWrittenBytes { () throws(StorageError) in removedHash = try store.write(buffer) }
-            if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
-            environment.mailbox.post([.commitDuration(nanoseconds: UInt64(WallClock.monotonic - start), isLog: false)])
-        }
-        // If the write was abandoned, the log still has the entries and the next start applies them again.
-        guard isWritten else { return }
-        if isLong { environment.logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: WallClock.monotonic - begin)) }
-        handoff.recordCommit(removedHash)
-        commitHook.call(())
-    }
-
-    /// Retries `body` until the files are present and the write is not stalled. Returns false if the thread must end, or swap in
-    /// a snapshot, first.
-    private func retrying(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
-        var retry = WriteRetry()
-        while true {
-            do {
-                try files.require()
-                try body()
-                if retry.reported != nil {
-                    handoff.setRetrying(false)
-                    environment.mailbox.post([.writeStalled(.state, nil)])
-                }
-                return true
-            } catch {
-                guard let reason = error.writeStall else { throw error }
-                if reason == .removed { try store.rescueWAL() }
-                if reason == .diskFull { store.thaw(because: "the member's disk is full; free some space, and try again") }
-                if retry.recordFailure(reason) {
-                    markStalled()
-                    environment.mailbox.post([.writeStalled(.state, reason)])
-                    if reason == .locked { readerGuard.reportLockHolder() }
-                }
-                if mustAbandonWrite {
-                    // The apply thread must not wait for a buffer that will never be written.
-                    markStalled()
-                    return false
-                }
-                if reason == .diskFull, retry.shouldReclaim {
-                    try reclaimSpace()
-                    try measureSpace(isBlocked: true)
-                }
-                progress.whileIdle { interrupted.wait(deadline: WriteRetry.nextAttempt) { mustAbandonWrite } }
+            let written = try store.measureWrittenBytes { () throws(StorageError) in
+                removedHash = try host.write(buffer, to: store)
             }
+            if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
+            host.post([.commitDuration(nanoseconds: UInt64(host.monotonic - start), isLog: false)])
         }
+        switch result {
+        case .stalled: phase = .stalled
+        // The log still has the entries, and the next start applies them again.
+        case .abandoned: break
+        case .done:
+            if isLong { host.logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: host.monotonic - writeStart)) }
+            handoff.recordCommit(removedHash)
+        }
+        return result != .stalled
     }
 
-    private var mustAbandonWrite: Bool { isShuttingDown.load(ordering: .relaxed) || isSwapPending.load(ordering: .relaxed) }
+    /// Runs `body` if the files are present. After a stall, it reclaims space and schedules the next attempt.
+    private func attempt(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Attempt {
+        do {
+            try files.require()
+            try body()
+        } catch {
+            guard let reason = error.writeStall else { throw error }
+            return try handleStall(reason)
+        }
+        if retry.reported != nil {
+            handoff.setRetrying(false)
+            host.post([.writeStalled(.state, nil)])
+        }
+        retry = WriteRetry()
+        return .done
+    }
+
+    private func handleStall(_ reason: WriteStall) throws(StorageError) -> Attempt {
+        if reason == .removed { try store.rescueWAL() }
+        if reason == .diskFull { store.thaw(because: "the member's disk is full; free some space, and try again") }
+        if retry.recordFailure(reason) {
+            markStalled()
+            host.post([.writeStalled(.state, reason)])
+            if reason == .locked { readerGuard.reportLockHolder(to: host) }
+        }
+        if mustAbandonWrite {
+            // The apply thread must not wait for a buffer that will never be written.
+            markStalled()
+            retry = WriteRetry()
+            return .abandoned
+        }
+        if reason == .diskFull, retry.shouldReclaim {
+            try reclaimSpace()
+            try measureSpace(isBlocked: true)
+        }
+        retry.pause(from: host.monotonic)
+        return .stalled
+    }
+
+    private var mustAbandonWrite: Bool { isShuttingDown.load(ordering: .relaxed) || handoff.isSwapPending }
 
     private func markStalled() {
         handoff.setRetrying(true)
@@ -468,7 +502,7 @@ final class FlushWorker: @unchecked Sendable {
     }
 
     /// Callable from any thread.
-    func releaseWaitersIfStalled() {
+    private func releaseWaitersIfStalled() {
         guard let reason = handoff.stall else { return }
         vacuumWaiters.completeAll()
         eraser.failClients(reason)
@@ -476,7 +510,7 @@ final class FlushWorker: @unchecked Sendable {
 
     /// Truncates the WAL, which also allows the log to be compacted.
     private func reclaimSpace() throws(StorageError) {
-        if try store.reclaimSpace() { environment.mailbox.post([.stateDurable(store.durable.index)]) }
+        if try store.reclaimSpace() { host.post([.stateDurable(store.durable.index)]) }
     }
 
     private func checkpoint(force: Bool) throws(StorageError) {
@@ -484,7 +518,7 @@ final class FlushWorker: @unchecked Sendable {
             if try store.checkpointIfDue(force: force) {
                 retriesCheckpoint = false
                 if let index = durabilityTarget, store.durable.index >= index { durabilityTarget = nil }
-                environment.mailbox.post([.stateDurable(store.durable.index)])
+                host.post([.stateDurable(store.durable.index)])
             } else if force {
                 retriesCheckpoint = true
             }

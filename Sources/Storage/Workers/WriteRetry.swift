@@ -4,17 +4,17 @@ import Codec
 struct WriteRetry {
     /// The stall that was reported to the event loop, which rejects new writes from then on.
     private(set) var reported: WriteStall?
+    /// Monotonic nanoseconds; nil before the first failure.
+    private(set) var nextAttempt: Int64?
     private var failures = 0
 
     /// The interval at which the log thread and the flush thread check their files and the free space.
-    static let inspectionMilliseconds = 500
+    static let inspectionNanoseconds: Int64 = 500_000_000
+    static let pauseNanoseconds: Int64 = 250_000_000
     /// A full disk is reported only after this many attempts, in which both threads reclaim their own space.
     private static let quietAttempts = 4
     /// Later attempts to reclaim are less frequent, because a checkpoint may copy many pages and free nothing.
     private static let attemptsBetweenReclaims = 8
-
-    /// The time of the next attempt after a failure now, in monotonic nanoseconds.
-    static var nextAttempt: Int64 { WallClock.monotonic + 250_000_000 }
 
     /// Counts a failure. Returns true if it must be reported to the event loop now.
     mutating func recordFailure(_ reason: WriteStall) -> Bool {
@@ -23,6 +23,8 @@ struct WriteRetry {
         reported = reason
         return true
     }
+
+    mutating func pause(from now: Int64) { nextAttempt = now + Self.pauseNanoseconds }
 
     var shouldReclaim: Bool { failures <= Self.quietAttempts || failures % Self.attemptsBetweenReclaims == 0 }
 }

@@ -9,7 +9,7 @@ import Synchronization
 /// The replica compacts them as it does any others, once the state is durable and no snapshot needs them.
 ///
 /// `@unchecked Sendable`: confined to the log thread, except for `requests`.
-final class LogEraser: @unchecked Sendable {
+package final class LogEraser: @unchecked Sendable {
     private struct Request {
         let index: Index
         let done: @Sendable () -> Void
@@ -17,7 +17,7 @@ final class LogEraser: @unchecked Sendable {
 
     private let requests = Mutex<[Request]>([])
     private var waiting: [Request] = []
-    private let mailbox: LoopMailbox
+    private let host: any WorkerHost
     /// Nanoseconds; the times are monotonic.
     private let retention: Int64
     private var nextExpiry: Int64
@@ -38,19 +38,19 @@ final class LogEraser: @unchecked Sendable {
     private static let retryNanoseconds = 5 * HistorySettings.second
 
     /// - Parameter retention: 0 turns off only the history. Lagging members still need a log, which then has the default.
-    init(retention: Int64, mailbox: LoopMailbox) {
-        (self.retention, self.mailbox) = (retention > 0 ? retention : HistorySettings().retention, mailbox)
-        nextExpiry = WallClock.monotonic + min(self.retention / Int64(Self.expiriesPerRetention), Self.maxFirstExpiryNanoseconds)
+    package init(retention: Int64, host: any WorkerHost) {
+        (self.retention, self.host) = (retention > 0 ? retention : HistorySettings().retention, host)
+        nextExpiry = host.monotonic + min(self.retention / Int64(Self.expiriesPerRetention), Self.maxFirstExpiryNanoseconds)
     }
 
     /// Calls `done` on the log thread once no byte of the entries up to `index` is left. Callable from any thread.
-    func erase(upTo index: Index, done: @escaping @Sendable () -> Void) {
+    package func erase(upTo index: Index, done: @escaping @Sendable () -> Void) {
         requests.withLock { $0.append(Request(index: index, done: done)) }
     }
 
     private func expire(_ store: LogStore, at now: Int64) throws(StorageError) {
         nextExpiry = now + retention / Int64(Self.expiriesPerRetention)
-        var expired = try store.lastCommittedIndex(before: max(0, WallClock.systemTime) - retention)
+        var expired = try store.lastCommittedIndex(before: max(0, host.systemTime) - retention)
         if earlierCommits.count == Self.expiriesPerRetention { expired = max(expired, earlierCommits.removeFirst()) }
         earlierCommits.append(store.committed)
         if expired > erased { target = expired }
@@ -65,7 +65,7 @@ final class LogEraser: @unchecked Sendable {
         }
         if target == nil, now >= nextExpiry { try expire(store, at: now) }
         guard let target, now >= notBefore else { return }
-        guard store.compactionPoint.position.index >= target else { return mailbox.post([.logExpired(target)]) }
+        guard store.compactionPoint.position.index >= target else { return host.post([.logExpired(target)]) }
         try store.setSecureDelete(false)
         let rebuilds = try store.bytesUsed() <= (waiting.isEmpty ? LogStore.maxVacuumBytes : Self.maxRequestedRebuildBytes)
         if !rebuilds, !waiting.isEmpty {

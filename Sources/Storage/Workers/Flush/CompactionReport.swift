@@ -2,7 +2,7 @@ import ReplicaCore
 import Synchronization
 
 /// Counts and logs the progress of the compactions of the v3 history.
-final class CompactionReport: Sendable {
+package final class CompactionReport: Sendable {
     private struct State {
         /// The last compaction revision that needs no log line.
         var finished: Int64
@@ -14,19 +14,15 @@ final class CompactionReport: Sendable {
     }
 
     private let state: Mutex<State>
-    private let logEvent: @Sendable (ReplicaLogEvent) -> Void
 
-    init(compacted revision: Int64, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void) {
-        state = Mutex(State(finished: revision))
-        self.logEvent = logEvent
-    }
+    init(compacted revision: Int64) { state = Mutex(State(finished: revision)) }
 
-    var deletedRows: UInt64 { state.withLock(\.deletedRows) }
+    package var deletedRows: UInt64 { state.withLock(\.deletedRows) }
     /// Whether another compaction has arrived before the rows of the last one were deleted.
     var isOvertaken: Bool { state.withLock { $0.revisions.first != $0.revisions.last } }
 
     /// Records one step of the compaction at `revision`, which began at `start`.
-    func recordStep(of revision: Int64, since start: Int64, deletedRows: Int, isLast: Bool) {
+    func recordStep(of revision: Int64, since start: Int64, deletedRows: Int, isLast: Bool, host: any WorkerHost) {
         state.withLock { state in
             state.deletedRows += UInt64(deletedRows)
             guard revision > state.finished else { return }
@@ -35,7 +31,7 @@ final class CompactionReport: Sendable {
             state.start = isLast ? nil : start
             guard isLast else { return }
             state.finished = revision
-            logEvent(.storeCompacted(revision: revision, nanoseconds: WallClock.monotonic - start))
+            host.logEvent(.storeCompacted(revision: revision, nanoseconds: host.monotonic - start))
         }
     }
 }

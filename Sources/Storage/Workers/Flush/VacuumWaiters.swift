@@ -3,7 +3,7 @@ import Synchronization
 /// The requests that wait for the flush thread to reclaim space: defragmentations and physical compactions.
 ///
 /// They bypass that thread's inbox, where they would wait behind a write that a full disk has stalled. Callable from any thread.
-final class VacuumWaiters: Sendable {
+package final class VacuumWaiters: Sendable {
     struct Waiter: Sendable {
         /// In monotonic nanoseconds. It applies once the compaction at `compacted` is complete.
         let deadline: Int64
@@ -16,10 +16,10 @@ final class VacuumWaiters: Sendable {
     /// Under load a vacuum may never finish.
     private static let maxWaitNanoseconds: Int64 = 2_000_000_000
 
-    var isEmpty: Bool { waiters.withLock { $0.isEmpty } }
+    package var isEmpty: Bool { waiters.withLock { $0.isEmpty } }
 
-    func add(compacted: Int64, done: @escaping @Sendable () -> Void) {
-        let waiter = Waiter(deadline: WallClock.monotonic + Self.maxWaitNanoseconds, compacted: compacted, done: done)
+    func add(compacted: Int64, at now: Int64, done: @escaping @Sendable () -> Void) {
+        let waiter = Waiter(deadline: now + Self.maxWaitNanoseconds, compacted: compacted, done: done)
         waiters.withLock { $0.append(waiter) }
     }
 

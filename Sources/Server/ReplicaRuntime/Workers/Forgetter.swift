@@ -5,6 +5,7 @@ import ReplicaCore
 import StateStore
 import StorageFiles
 import Synchronization
+import Workers
 
 /// Carries out `etclitectl forget` on this member. See "Forgetting" in docs/architecture/history.md.
 ///
