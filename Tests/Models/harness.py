@@ -184,9 +184,9 @@ class Member(Client):
         return os.path.exists(self.dir + "/member/damaged")
 
 
-def start_cluster(size, flags=(), environment=None):
+def start_cluster(size, flags=(), environment=None, prefix="m"):
     """Returns the members once all of them serve."""
-    peer_urls = {f"m{number}": f"http://127.0.0.1:{next(ports)}" for number in range(size)}
+    peer_urls = {f"{prefix}{number}": f"http://127.0.0.1:{next(ports)}" for number in range(size)}
     members = [Member(name, peer_urls, flags, environment or {}) for name in peer_urls]
     for member in members:
         member.start()

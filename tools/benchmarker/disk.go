@@ -60,12 +60,19 @@ func syncDisk() { output("sync", "--file-system", *dataDirectory) }
 // deviceBytes returns the bytes written to the device so far, or 0 without a device. The count of a process would omit the
 // file system's own writes, and include pages that never reach the disk.
 func deviceBytes() float64 {
-	const sectorsWritten, sectorBytes = 6, 512
+	const sectorBytes = 512
 	if !exists(deviceDirectory()) {
 		return 0
 	}
 	syncDisk()
-	return sectorBytes * must(strconv.ParseFloat(strings.Fields(readFile(deviceDirectory() + "/stat"))[sectorsWritten], 64))
+	return sectorBytes * deviceCounter(sectorsWritten)
+}
+
+// The fields of a device's statistics (docs.kernel.org/block/stat.html).
+const sectorsWritten, cacheFlushes = 6, 15
+
+func deviceCounter(field int) float64 {
+	return must(strconv.ParseFloat(strings.Fields(readFile(deviceDirectory() + "/stat"))[field], 64))
 }
 
 // readTree brings a directory's files into the page cache, and returns their size. A server may delete some meanwhile.

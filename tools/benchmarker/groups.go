@@ -75,6 +75,7 @@ func groups() []group {
 			{"highest", "Highest rate", "requests/s"},
 			{"highest-bytes", "Bytes written for each, at the highest rate", "KB"},
 		}},
+		{"everyday", "Kubernetes transactions at ordinary rates", both, measureEveryday, everydayRows()},
 		{"large", fmt.Sprintf("One member, %v keys of 2 KB", largeKeys), both, measureLarge, []row{
 			{"get", "Get", "requests/s"},
 			{"put", "Put", "requests/s"},

@@ -26,7 +26,7 @@ import (
 var (
 	binDirectory     = flag.String("bin", "", "the `directory` of etclite, etclitectl and etcliteutl (default: a new release build)")
 	etcdFile         = flag.String("etcd", "", "the `file` of an etcd 3.5, from 3.5.8 on (default: that of Debian 13)")
-	only             = flag.String("only", "single,cluster,slow-disk,kubernetes,large,fleet,import,history,recorder,archive", "the `groups` to run")
+	only             = flag.String("only", "single,cluster,slow-disk,kubernetes,everyday,large,fleet,import,history,recorder,archive", "the `groups` to run")
 	rounds           = flag.Int("rounds", 3, "the runs of each group against each server")
 	duration         = flag.Duration("duration", 3*time.Second, "the length of a short load; long ones take a multiple")
 	scale            = flag.Float64("scale", 1, "a `factor` for the numbers of keys, changes, watchers and fleet clients")
@@ -61,6 +61,10 @@ func main() {
 	}
 	var selected []group
 	for _, name := range strings.Split(*only, ",") {
+		if name == "everyday" && os.Getuid() != 0 {
+			log.Print("skipping the group everyday, which mounts a file system; run it as root")
+			continue
+		}
 		selected = append(selected, findGroup(name))
 	}
 	if *outputDirectory == "" {
@@ -119,7 +123,11 @@ func runChild(interrupt context.Context, g group, server string, limitsWrites bo
 		}
 		defer os.Remove(next.Cgroup)
 	}
-	return next.run(interrupt, time.Duration(math.Max(1, *scale)*float64(8*time.Minute))+40**duration, os.Stderr, 0)
+	var namespaces uintptr
+	if g.name == "everyday" {
+		namespaces = syscall.CLONE_NEWNS // Its mount then ends with it.
+	}
+	return next.run(interrupt, time.Duration(math.Max(1, *scale)*float64(8*time.Minute))+60**duration, os.Stderr, namespaces)
 }
 
 // run does the job in a child process. `namespaces` has the CLONE_NEW flags of those that the child gets for itself.

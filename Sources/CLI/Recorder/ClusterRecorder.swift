@@ -300,7 +300,7 @@ package final class ClusterRecorder {
                 message == nil && open == nil && status.sourceRevision - store.revision > 2 * EtcdSource.batchRevisions
             if isStarved, store.revision > first, now >= nextCatchUp { return }
             try maintain(store, checkingWith: source)
-            if store.isCommitDue { try commit(store) } else if message == nil { usleep(20_000) }
+            if try store.commitIfDue() { status.noteRecorded(by: store) } else if message == nil { usleep(20_000) }
         }
     }
 

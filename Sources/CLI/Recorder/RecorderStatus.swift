@@ -44,7 +44,7 @@ package final class RecorderStatus: HTTPResponder, Sendable {
     }
 
     func noteRecorded(by store: RecordingStore) {
-        let (revision, confirmed, archiver) = (store.loggedRevision, store.committedRevision, store.archiverStatus)
+        let (revision, confirmed, archiver) = (store.loggedRevision, store.confirmedRevision, store.archiverStatus)
         let (isConfirmed, isHistoryInterrupted) = (store.isConfirmed, store.isHistoryInterrupted)
         state.withLock { state in
             (state.revision, state.confirmedRevision, state.archiver) = (revision, confirmed, archiver)

@@ -22,7 +22,12 @@ final class RecordingStore {
     }
 
     private static let commitNanoseconds = HistorySettings.second / 5
-    private static let checkpointNanoseconds = 5 * HistorySettings.second
+    private static let checkpointNanoseconds = 60 * HistorySettings.second
+    /// Under load, checkpoints come sooner, so that the log stays short.
+    private static let busyCheckpointNanoseconds = 5 * HistorySettings.second
+    /// A buffer of this size is worth a flush's syncs.
+    private static let worthwhileChanges = 2048
+    private static let worthwhileBytes = 4 << 20
     private static let sweepNanoseconds = HistorySettings.second / 10
     private static let maxBufferedChanges = 16_384
     private static let maxBufferedBytes = 8 << 20
@@ -50,7 +55,17 @@ final class RecordingStore {
     /// Applied, but not logged yet.
     private var pending: [LogEntry] = []
     private var pendingRevision: Int64?
+    /// The space that the next flush needs in the history for deleted values.
+    private var bufferedDeletionBytes = 0
+    private let signal: FlushSignal
+    /// In nanoseconds, as the monotonic times below.
+    private let flushDelay: Int64
     private var committedAt = WallClock.monotonic
+    /// Until these times, a few changes wait for more.
+    private var nextLogWrite = Int64.min
+    private var nextFlush = Int64.min
+    /// Whether the last flush was for the current request of a command.
+    private var hasServedRequest = false
     private var checkpoint: (time: Int64, index: Index) = (WallClock.monotonic, 0)
     /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
     private var obsolete: Index = 0
@@ -59,6 +74,8 @@ final class RecordingStore {
 
     init(_ directory: DataDirectory, _ history: HistorySettings, report: @escaping @Sendable (String) -> Void) throws {
         self.directory = directory
+        signal = FlushSignal(directory)
+        flushDelay = history.flushDelay
         for path in [directory.log, directory.stateDatabase] { try FileOperations.requireFile(path, followLinks: true) }
         try FileOperations.removeTree(directory.transfer)
         try FileOperations.makeDirectories(directory.transfer)
@@ -93,6 +110,7 @@ final class RecordingStore {
 
     var revision: Int64 { machine.revisions.current }
     var committedRevision: Int64 { writer.state.revisions.current }
+    var confirmedRevision: Int64 { isConfirmed ? loggedRevision : committedRevision }
     var committedIndex: Index { machine.flushed.index }
     var isConfirmed: Bool { comparison == nil && !hasUnconfirmedTail }
     /// Whether the history lacks the last flush.
@@ -141,7 +159,9 @@ final class RecordingStore {
             events.lazy.filter({ !$0.isDeletion }).map(\.state).elementsEqual(built.puts),
             machine.largeDeletions.reduce(Int64(events.count - built.puts.count), { $0 + $1.count }) == built.deletions
         {
-            guard try built.deletions == 0 || deletedBytes(events) <= max(archiver.writer.maxFlushBytes, Self.minPreservedBytes)
+            let deleted = built.deletions == 0 ? 0 : try deletedBytes(events)
+            bufferedDeletionBytes += deleted
+            guard deleted <= max(archiver.writer.maxFlushBytes, Self.minPreservedBytes)
             else {
                 // The history would skip it, and the next compaction would drop the only copy of the values.
                 pending.removeLast()
@@ -186,6 +206,8 @@ final class RecordingStore {
         try log.write(HardState(term: log.hardState.term, commit: commit), pending)
         pending.removeAll(keepingCapacity: true)
         loggedRevision = pendingRevision ?? loggedRevision
+        signal.hasUnloggedChanges = false
+        nextLogWrite = WallClock.monotonic + flushDelay / 2 + Self.commitNanoseconds
     }
 
     /// Commits the unconfirmed entries in the log. It first waits for the comparison, if there is one.
@@ -201,7 +223,37 @@ final class RecordingStore {
         if log.tail.position.index > kept { try log.write(nil, truncateFrom: kept.next, []) }
     }
 
-    var isCommitDue: Bool { WallClock.monotonic - committedAt >= Self.commitNanoseconds }
+    /// Writes what is due, without waiting for the comparison. Returns false if it is too early to look.
+    ///
+    /// A flush takes six syncs, often on etcd's own disk. A trickle therefore gets one in each `flushDelay`, and one write of the log
+    /// in between, unless a command asks for more.
+    func commitIfDue() throws -> Bool {
+        let now = WallClock.monotonic
+        let isRequested = machine.hasChanges && signal.isRequested
+        // The command must get to see that its request is served.
+        if !isRequested {
+            signal.hasUnloggedChanges = !pending.isEmpty
+            hasServedRequest = false
+        }
+        guard now - committedAt >= Self.commitNanoseconds || isRequested && !hasServedRequest else { return false }
+        committedAt = now
+        hasServedRequest = isRequested
+        if comparison != nil {
+            try writeLog()
+        } else if isRequested || !machine.hasChanges || isFlushWorthwhile || now >= nextFlush {
+            try commit()
+        } else {
+            if now >= nextLogWrite { try writeLog() }
+            try reader.endRead()
+            try continueCompactions(isBusy: false)
+        }
+        return true
+    }
+
+    private var isFlushWorthwhile: Bool {
+        machine.bufferedChanges >= Self.worthwhileChanges
+            || machine.bufferedBytes + bufferedDeletionBytes >= min(Self.worthwhileBytes, archiver.writer.maxFlushBytes / 8)
+    }
 
     /// Makes the recorded revisions durable and visible to other processes, and continues the compactions.
     /// It first waits for the comparison. Without one, unconfirmed entries stay so.
@@ -211,12 +263,19 @@ final class RecordingStore {
         if let error = corruption.error.withLock({ $0 }) { throw error }
         try Self.requireSpace(at: directory.member)
         try writeLog()
+        let isBusy = isFlushWorthwhile
+        if machine.hasChanges, !isBusy { nextFlush = WallClock.monotonic + flushDelay }
         try machine.flush(to: writer)
+        bufferedDeletionBytes = 0
         machine.beginBatch()
+        try continueCompactions(isBusy: isBusy)
+    }
+
+    private func continueCompactions(isBusy: Bool) throws {
         let now = WallClock.monotonic
         while try writer.compactStep(), WallClock.monotonic - now < Self.sweepNanoseconds {}
-        let isCheckpointDue = now - checkpoint.time >= Self.checkpointNanoseconds
-        _ = try writer.checkpointIfDue(force: isCheckpointDue && writer.durable.index < index)
+        let isCheckpointDue = now - checkpoint.time >= (isBusy ? Self.busyCheckpointNanoseconds : Self.checkpointNanoseconds)
+        _ = try writer.checkpointIfDue(force: isCheckpointDue && writer.durable.index < committedIndex)
         if isCheckpointDue { (obsolete, checkpoint) = (checkpoint.index, (now, writer.durable.index)) }
         let deadline = WallClock.monotonic + Self.sweepNanoseconds
         while try !log.compactStep(upTo: obsolete), WallClock.monotonic < deadline {}

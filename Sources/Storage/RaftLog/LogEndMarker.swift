@@ -28,9 +28,7 @@ package struct LogEndMarker {
     /// Throws if the log lacks something that the marker records. A torn marker, or another member's, is ignored.
     package static func require(_ stored: [UInt8], isReachedBy log: LogContents) throws(StorageError) {
         guard stored.count == LogFiles.endMarkerBytes else { return try requireWALOrMarker(of: log.connection.path) }
-        let words = (0..<4).map { number in
-            stored.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: number * 8, as: UInt64.self)) }
-        }
+        let words = WordFile.words(of: stored)
         let marker = LogEndMarker(term: Term(words[0]), vote: MemberID(words[1]), last: Index(words[2]))
         guard marker.words(log.identity.member) == words else { return }
         let (state, last) = (log.hardState, try log.last())
@@ -60,14 +58,13 @@ package struct LogEndMarker {
     final class Writer {
         private let path: String
         private let member: MemberID
-        private var descriptor: Int32 = -1
+        private let file: WordFile
 
         init(of log: String, member: MemberID) {
             path = LogFiles.endMarkerPath(of: log)
+            file = WordFile(path)
             self.member = member
         }
-
-        deinit { if descriptor >= 0 { close(descriptor) } }
 
         /// Records a commit. On a full disk the previous marker stays, which is still a lower bound.
         func advance(to marker: LogEndMarker) throws(StorageError) {
@@ -88,18 +85,7 @@ package struct LogEndMarker {
         }
 
         private func write(_ marker: LogEndMarker) throws(StorageError) {
-            let bytes = marker.words(member).map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
-            if let files = FileSystem.simulated {
-                let code = files.overwrite(path, bytes)
-                if code != 0 { throw FileOperations.makeError("cannot write \(path)", code) }
-                return
-            }
-            // An operator's `touch` may have left a file of another user.
-            if descriptor < 0, FileOperations.size(path) == 0 { unlink(path) }
-            if descriptor < 0 { descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600) }
-            let count = descriptor < 0 ? -1 : pwrite(descriptor, bytes, bytes.count, 0)
-            let code = count < 0 ? errno : ENOSPC
-            guard count == bytes.count else { throw FileOperations.makeError("cannot write \(path)", code) }
+            try file.write(marker.words(member))
         }
     }
 }

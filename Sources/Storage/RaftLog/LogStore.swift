@@ -89,6 +89,7 @@ package final class LogStore {
         entries: [LogEntry] = []
     ) throws(StorageError) {
         try FileOperations.remove(LogFiles.endMarkerPath(of: path))
+        try FileOperations.remove(LogFiles.commitMarkerPath(of: path))
         let connection = try Connection(path, as: .durableWriter)
         _ = try Migrator.migrate(connection, Schema.log, upTo: FormatVersion.initial)
         try connection.transaction { () throws(StorageError) in

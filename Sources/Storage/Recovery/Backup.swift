@@ -39,6 +39,7 @@ package enum Backup {
     {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
+        DirectoryReader.requestFlush(of: directory)
         return try BackupFile.make(ofStateIn: directory, to: file, progress: progress)
     }
 

@@ -41,8 +41,8 @@ package enum ReadOnlyOpen {
 
     /// Opens both databases of a data directory.
     ///
-    /// On a running member of a cluster, only the state database shows that an entry was committed, and it lags by up to a
-    /// second. This function waits until it covers the entries that were in the log when first opened, so that no write
+    /// On a running member of a cluster, the files show only after about 0.1 s that an entry was committed.
+    /// This function waits until they cover the entries that were in the log when first opened, so that no write
     /// acknowledged earlier is omitted.
     static func reader(_ path: String) throws(StorageError) -> DirectoryReader {
         let directory = try directory(path)
@@ -50,6 +50,7 @@ package enum ReadOnlyOpen {
     }
 
     static func reader(of directory: DataDirectory) throws(StorageError) -> DirectoryReader {
+        FlushSignal(directory).requestUnloggedChanges()
         var reader = try DirectoryReader(directory)
         let lastIndex = reader.tail.position.index
         for _ in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {

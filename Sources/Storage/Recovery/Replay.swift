@@ -111,6 +111,7 @@ struct ReplaySource {
 
     init(_ directory: DataDirectory, progress: ProgressReport?) throws(StorageError) {
         self.directory = directory
+        FlushSignal(directory).requestUnloggedChanges()
         // An unreadable state database is not an error, because replay is the way to rebuild it.
         var stored = try? DirectoryReader.storedState(directory)
         let hasHistory = !HistoryFile.all(in: directory.history).isEmpty

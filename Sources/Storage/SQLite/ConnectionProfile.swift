@@ -74,10 +74,10 @@ package enum ConnectionProfile: Sendable {
             ]
         case .segmentWriter:
             // A segment only grows, so a rollback journal holds a few pages, whereas a WAL would write every page twice.
-            // Truncating the journal instead of deleting it saves creating a file for each commit.
+            // The journal keeps its size, because changing that makes the file system write its own journal too.
             // A page is never touched again once it is full, so a small cache suffices.
             return common + [
-                "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=TRUNCATE", "PRAGMA synchronous=FULL", "PRAGMA cache_size=-500",
+                "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=PERSIST", "PRAGMA synchronous=FULL", "PRAGMA cache_size=-500",
             ]
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-\(CacheScale.scale(5000))"]
         // Each commit of the writer empties the cache, so it serves little more than the upper levels of the B-trees.

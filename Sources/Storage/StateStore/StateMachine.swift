@@ -52,6 +52,8 @@ package final class StateMachine {
     /// The retained v2 events, on disk or in the write buffers.
     package private(set) var eventWindow: EventWindow
     private var frozenUpTo: LogPosition
+    /// Whether a compaction or a `forget` was applied since then.
+    private var hasBufferedRemoval = false
     /// The position up to which the state database has all changes.
     package private(set) var flushed: LogPosition
     /// A lower bound of the next v2 expiration; nil if no node has a TTL.
@@ -199,7 +201,9 @@ package final class StateMachine {
     private func applyMVCC(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
         guard let command = MVCCCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v3") }
         guard try isAllowed(command, entry.payload) else { return .denied }
+        if case .compact = command { hasBufferedRemoval = true }
         if case .forget(let index) = command {
+            hasBufferedRemoval = true
             forgetting = Forgetting(entry: entry.index.value, upTo: max(forgetting.upTo, min(index, entry.index.value)))
         }
         mvccStore.table.time = entry.payload.time
@@ -310,6 +314,9 @@ package final class StateMachine {
     package var isHashStale: Bool { tree.table.isHashStale || mvccStore.table.hasTombstones }
     /// Whether entries were applied since the last freeze.
     package var hasChanges: Bool { applied != frozenUpTo }
+    /// Whether other work waits until those changes are in the file: comparing the members after a large deletion, freeing space
+    /// after a compaction, forgetting, or making a snapshot that names a new member.
+    package var hasPressingChanges: Bool { isHashStale || hasBufferedRemoval || tree.table.active.members != nil }
     package var isFlushing: Bool { tree.table.hasFrozen }
     package var bufferedChanges: Int { tree.table.active.count + mvccStore.table.active.changes.count }
     /// The approximate size of the changes that are applied but not yet committed to the state database.
@@ -327,6 +334,7 @@ package final class StateMachine {
         buffer.revisions = mvccStore.table.freeze()
         buffer.timeline = timeline
         frozenUpTo = applied
+        hasBufferedRemoval = false
         return buffer
     }
 

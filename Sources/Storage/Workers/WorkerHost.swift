@@ -1,4 +1,5 @@
 import Codec
+import HistoryStore
 import RaftLog
 import ReplicaCore
 import StateStore
@@ -55,6 +56,9 @@ package struct WorkerSettings {
     package let directory: DataDirectory
     package let maxV2Events: Int
     package let fileLock: StateFileLock
+    /// `HistorySettings.flushDelay`, and the size from which a buffer is not delayed.
+    package var flushDelay = HistorySettings().flushDelay
+    package var maxDelayedBytes = Int.max
     /// The payload that may wait to be applied.
     package var maxQueuedBytes = 32 << 20
     /// The loop handles each batch of applied entries without yielding.

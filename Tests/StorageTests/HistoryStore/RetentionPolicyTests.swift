@@ -68,7 +68,7 @@ struct RetentionPolicyTests {
         var settings = HistorySettings()
         #expect(settings.segmentSpan == 3600 * HistorySettings.second)
         settings.archiveCommand = "true"
-        #expect(settings.segmentSpan == 52 * HistorySettings.second)
+        #expect(settings.segmentSpan == 44 * HistorySettings.second)
         settings.archiveInterval = HistorySettings.second
         #expect(settings.segmentSpan == HistorySettings.second / 4)
     }

@@ -31,14 +31,14 @@ struct SegmentPageSizeTests {
         let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
-        for index in 1...110 as ClosedRange<UInt64> {
+        for index in 1...10 as ClosedRange<UInt64> {
             let put = PutRequest(key: [1], value: [UInt8](repeating: 7, count: index == 1 ? SegmentWriter.largeFlushBytes : 1))
             let payload = MVCCCodec.encode(.operation(.put(put)), time: 1, client: [], request: index)
             _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
             try fixture.flush()
         }
         let segments = SegmentCatalog(directory: directory).list().segments
-        #expect(segments.map(\.header.end.index) == [101, 110])
+        #expect(segments.map(\.header.end.index) == [2, 10])
         // The page size and the bytes reserved for the checksum (sqlite.org/fileformat2.html#the_database_header).
         let headers = try segments.map { [UInt8](try Data(contentsOf: URL(fileURLWithPath: $0.path)).prefix(100)) }
         #expect(headers.map { pageBytes($0) } == [65536, 4096] && headers.map { $0[20] } == [8, 8])

@@ -79,7 +79,7 @@ package protocol LogQueue: AnyObject {
     func persist(_ request: PersistRequest)
     /// Reads committed, durable entries: at least the first, and as many as a size limit allows. Result: `entriesRead`.
     func read(after: Index, upTo: Index)
-    /// Records the last entry that is committed and durable, to be stored with the next write and at shutdown.
+    /// Records the last entry that is committed and durable, for the commands that read the files.
     func recordCommitIndex(_ index: Index)
     /// Result: `logCompacted`.
     func compact(upTo index: Index)

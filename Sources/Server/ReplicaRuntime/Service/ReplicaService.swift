@@ -73,7 +73,8 @@ package final class ReplicaService: @unchecked Sendable {
             opened.archiveWorker?.onCorruption { [weak service] error in
                 loop.execute { [service] in service?.files.handle(error) }
             }
-            let threads = ReplicaThreads(opened, scrubber: scrubber, history: history, environment)
+            let quota = configuration.quotaBytes > 0 ? Int(clamping: configuration.quotaBytes) : nil
+            let threads = ReplicaThreads(opened, scrubber: scrubber, history: history, quotaBytes: quota, environment)
             (service.queues.threads, service.files.threads) = (threads, threads)
             service.network.start(
                 service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,

@@ -35,10 +35,14 @@ final class ReplicaThreads: Sendable {
     private let applyThread: WorkerThread
     private let flushThread: WorkerThread
 
-    init(_ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, _ environment: WorkerEnvironment) {
+    init(_ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, quotaBytes: Int?, _ environment: WorkerEnvironment)
+    {
         let directory = environment.directory
         self.scrubber = scrubber
-        let settings = environment.settings
+        var settings = environment.settings
+        settings.flushDelay = history.flushDelay
+        // Buffered changes count towards the quota, even if they replace each other.
+        if let quotaBytes { settings.maxDelayedBytes = quotaBytes / 64 }
         host = ThreadHost(environment)
         flushWorker = FlushWorker(store: opened.stateWriter, settings, host: host)
         scanWorker = V2ScanWorker(environment)

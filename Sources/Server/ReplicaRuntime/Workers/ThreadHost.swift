@@ -30,8 +30,10 @@ final class ThreadHost: WorkerHost, Sendable {
 
     func start(_ worker: FlushWorker) -> WorkerThread {
         WorkerThread(name: "flush") { [self] in
+            let signal = FlushSignal(environment.directory)
             func step(_ items: [FlushWorker.Item]) throws(StorageError) -> NextStep {
                 Allocator.maintain()
+                if items.isEmpty, signal.isRequested { submit(toApply: .flushEarly) }
                 return try worker.step(items)
             }
             WritePacer.run(backlog: { worker.backlog }, { flushProgress.run { run(flushInbox, flushProgress, step) } })

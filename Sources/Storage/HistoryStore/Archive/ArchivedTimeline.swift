@@ -1,6 +1,7 @@
 import History
 import Raft
 import StateStore
+import StateTransfer
 import StorageFiles
 
 /// One timeline of an archive, as listed at one moment. It chooses files by their names, and opens as few as it can.
@@ -36,6 +37,9 @@ package final class ArchivedTimeline {
         let (directory, prefix) = Archive.locate(path)
         (self.path, self.directory, self.source) = (path, directory, source)
         timeline = Archive.timeline(of: path)
+        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
+        let isOwnHistory = [path, "./" + path].contains(owner.history)
+        if isOwnHistory { DirectoryReader.requestFlush(of: owner) }
         names = try source.list(directory)
         let start = prefix?.description ?? ""
         var encoded: [(file: HistoryFile, name: String)] = []
@@ -53,8 +57,7 @@ package final class ArchivedTimeline {
             failures[file] = .rejected("\(directory)/\(name) cannot be read; decompress or decrypt it, or use --restore-command")
         }
         listed.sort { $0.start < $1.start }
-        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
-        if [path, "./" + path].contains(owner.history) {
+        if isOwnHistory {
             whole = try HistoryDirectory(of: owner, cluster: nil)
         } else if listed.contains(where: \.isOpen) {
             whole = try open()

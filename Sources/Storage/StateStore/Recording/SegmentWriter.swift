@@ -26,8 +26,8 @@ package final class SegmentWriter {
     private var allowance = 0
     private let format: Int
     private let hasLargePages: Bool
-    /// The number of flushes in a row that the other page size would have suited.
-    private var unsuitedFlushes = 0
+    /// Whether the other page size would have suited the last flush.
+    private var wasLastFlushUnsuited = false
     private var values = SegmentValues()
     private var hasKeyIndex = false
 
@@ -36,7 +36,9 @@ package final class SegmentWriter {
     static let largeFlushBytes = 1 << 20
     private static let largeFlushDeletions = 10_000
     private static let largePageBytes = 64 << 10
-    private static let maxSmallFlushes = 100
+    /// With large pages, a commit writes about 600 KB more than its rows. One small flush may be the end of a burst, or one that
+    /// was asked for; the next starts a new segment.
+    private static let smallFlushBytes = 256 << 10
     /// Bounds the memory of `values`, and of sorting the keys when the segment is closed.
     private static let maxChanges: Int64 = 250_000
     private static let maxKeyBytes = 32 << 20
@@ -52,8 +54,12 @@ package final class SegmentWriter {
         // A segment is never migrated.
         guard buffer.state.format == format else { return false }
         guard !hasKeyIndex, changeCount < Self.maxChanges, keyBytes < Self.maxKeyBytes else { return false }
-        if hasLargePages { return unsuitedFlushes < Self.maxSmallFlushes }
-        return buffer.largeDeletionKeys < Self.largeFlushDeletions && (unsuitedFlushes == 0 || !Self.needsLargePages(buffer))
+        guard hasLargePages || buffer.largeDeletionKeys < Self.largeFlushDeletions else { return false }
+        return !wasLastFlushUnsuited || suitsPageSize(buffer)
+    }
+
+    private func suitsPageSize(_ buffer: WriteBuffer) -> Bool {
+        Self.needsLargePages(buffer) ? hasLargePages : !hasLargePages || buffer.totalBytes >= Self.smallFlushBytes
     }
 
     /// Creates the file. It counts as empty until the first `append` has committed.
@@ -96,7 +102,7 @@ package final class SegmentWriter {
         // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
         connection.releaseCacheMemory()
         allowance = maxBytes
-        unsuitedFlushes = Self.needsLargePages(buffer) == hasLargePages ? 0 : unsuitedFlushes + 1
+        wasLastFlushUnsuited = !suitsPageSize(buffer)
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try connection.execute("BEGIN EXCLUSIVE")
         defer { connection.rollBack() }

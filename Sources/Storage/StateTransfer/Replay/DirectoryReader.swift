@@ -117,6 +117,16 @@ extension DirectoryReader {
         return log
     }
 
+    /// Has a running member or recorder flush, for a command that does not apply the log. If that fails, the command reads what
+    /// the files have.
+    package static func requestFlush(of directory: DataDirectory) {
+        guard FileSystem.simulated == nil, directory.lockHolder != .unlocked else { return }
+        let signal = FlushSignal(directory)
+        signal.requestUnloggedChanges()
+        guard let committed = try? DirectoryReader(directory).committed else { return }
+        signal.request { (try? storedState(directory).state.applied.index) ?? committed >= committed }
+    }
+
     /// Reads only the position and configuration of the state database, without opening the log.
     package static func storedState(_ directory: DataDirectory) throws(StorageError) -> StoredState {
         try StoredState(StateReader(directory.openReadOnly(directory.stateDatabase, Schema.state)))

@@ -7,16 +7,16 @@ import StorageFiles
 extension LogContents {
     /// The highest index that this member's files prove to be committed. The cluster may have committed more.
     ///
-    /// Three facts count: the commit index in the hard state, the applied index of the state database, and a configuration in
-    /// which this member is the only voter. No other member can become leader then, so its log is final up to and including the
-    /// next configuration change (compare `RaftCore.maybeCommit`).
+    /// Four facts count: the commit index in the hard state, the `CommitMarker`, the applied index of the state database, and a
+    /// configuration in which this member is the only voter. No other member can become leader then, so its log is final up to and
+    /// including the next configuration change (compare `RaftCore.maybeCommit`).
     ///
     /// - Parameter stored: The stored state, read before this log was opened; nil if it is missing or unreadable.
     package func knownCommitIndex(stored: StoredState?) throws(StorageError) -> Index {
         // A state older than the compaction point lacks configuration changes that the log no longer has.
         let stored = stored.flatMap { $0.state.applied.index >= compactionPoint.position.index ? $0 : nil }
         let applied = stored?.state.applied.index ?? compactionPoint.position.index
-        var known = max(hardState.commit, applied)
+        var known = max(hardState.commit, applied, CommitMarker.committedIndex(in: self))
         // The configuration at the compaction point is recorded only in the state database.
         guard var configuration = stored?.configuration ?? (compactionPoint == .origin ? Configuration(voters: []) : nil) else {
             return known

@@ -11,6 +11,7 @@ import SQLite
 ///         ├── lock                held while a server runs; contains the pid
 ///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
 ///         ├── log.db.end          a lower bound of the log's end (`LogEndMarker`)
+///         ├── log.db.commit       a lower bound of the commit index (`CommitMarker`)
 ///         ├── wal-dir             present if those two are in a `WALDirectory`; log.db is then a symbolic link
 ///         ├── tree.db (-wal)      the state database: keys, events, members, applied position
 ///         ├── tree.db-checkpoint  the progress of the last checkpoint (`CheckpointMarker`)

@@ -5,6 +5,7 @@ package enum LogFiles {
     package static let endMarkerBytes = 32
 
     package static func endMarkerPath(of log: String) -> String { log + ".end" }
+    package static func commitMarkerPath(of log: String) -> String { log + ".commit" }
 
     /// The bytes of the `LogEndMarker`; empty if there is none.
     package static func readEndMarker(of log: String) throws(StorageError) -> [UInt8] {

@@ -94,7 +94,7 @@ package struct WALDirectory {
     }
 
     func removeCompanions() throws(StorageError) {
-        for suffix in [".incoming", "-wal", "-shm", "-journal", ".end", ".reserve", ".owner"] {
+        for suffix in [".incoming", "-wal", "-shm", "-journal", ".end", ".commit", ".reserve", ".owner"] {
             try FileOperations.remove(log + suffix)
         }
     }

@@ -28,7 +28,8 @@ package struct SpaceBudget: Equatable, Sendable {
 
     /// A WAL is checkpointed at this size, and one transaction of the state database writes no more. The minimum leaves the log's
     /// WAL enough allocated space for votes on a full disk.
-    package var walBytes: Int { max(freeBytes / 16, 512 << 10) }
+    package var walBytes: Int { max(freeBytes / 16, Self.minWALBytes) }
+    package static let minWALBytes = 512 << 10
 
     /// The log is compacted at this size.
     package var logBytes: Int { freeBytes / 4 }

@@ -23,7 +23,7 @@ package final class ApplyWorker: @unchecked Sendable {
         case query(StateQuery)
         /// Computes the end of the next slice of keys that have expired by this time.
         case expiry(Int64)
-        /// Flushes without waiting for the buffer to age, because a log compaction needs its entries.
+        /// Flushes without waiting for the buffer to age, because a log compaction or a command needs its entries.
         case flushEarly
         /// Replaces the state database with the staged snapshot. The log has already been reset to the snapshot.
         case install(CopyManifest)
@@ -66,7 +66,7 @@ package final class ApplyWorker: @unchecked Sendable {
     private let host: any WorkerHost
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
     private var bufferingSince: Int64?
-    private var lastAppliedAt: Int64 = 0
+    private var trickle = TrickleRule()
     private var lastFlushAt: Int64 = 0
     /// The size by which the outcomes that are not posted yet exceed their entries.
     private var loadedBytes = 0
@@ -281,7 +281,7 @@ package final class ApplyWorker: @unchecked Sendable {
             let outcome = try host.apply(entry, to: stateMachine)
             batch.add(entry, outcome, of: stateMachine, nanoseconds: host.monotonic - entryStart)
             if bufferingSince == nil { bufferingSince = entryStart }
-            lastAppliedAt = entryStart
+            trickle.recordWrite(at: entryStart)
             loadedBytes += max(0, outcome.bytes - entry.payload.size)
             // Small entries can load large values, which must pile up neither ahead of the event loop nor in the write buffer.
             if loadedBytes > ApplyWorker.maxLoadedBytes || stateMachine.bufferedBytes - bufferedAtStart > ApplyWorker.maxGrowth {
@@ -295,7 +295,7 @@ package final class ApplyWorker: @unchecked Sendable {
                 bufferedAtStart = stateMachine.bufferedBytes
             }
         }
-        lastAppliedAt = host.monotonic
+        trickle.recordWrite(at: host.monotonic)
         emitBatch()
     }
 
@@ -303,12 +303,24 @@ package final class ApplyWorker: @unchecked Sendable {
     /// The bytes by which the write buffer may grow before its size is checked again.
     private static let maxGrowth = 4 << 20
 
+    private var mayFlushWait: Bool {
+        let entries = stateMachine.applied.index.value - stateMachine.flushed.index.value
+        return flushPolicy.mayWait && entries < FlushPolicy.worthwhileChanges
+            && stateMachine.bufferedBytes < settings.maxDelayedBytes
+            && !stateMachine.hasPressingChanges
+    }
+
     private func flushIfDue(isUrgent: Bool) {
         guard let since = bufferingSince, !stateMachine.isFlushing else { return }
         let now = host.monotonic
         let age = (now - since) / 1_000_000
-        let idle = (now - lastAppliedAt) / 1_000_000
-        guard isUrgent || flushPolicy.isDue(age: age, idle: idle), let buffer = stateMachine.freeze() else { return }
+        let idle = (now - trickle.lastWrite) / 1_000_000
+        guard isUrgent || flushPolicy.isDue(age: age, idle: idle) else { return }
+        if !isUrgent, mayFlushWait {
+            if trickle.isTrickling, now - since < settings.flushDelay { return }
+            trickle.recordSmallFlush()
+        }
+        guard let buffer = stateMachine.freeze() else { return }
         bufferingSince = nil
         lastFlushAt = now
         headroom = FlushPolicy.headroom(deletedKeys: buffer.largeDeletionKeys, after: headroom)
@@ -316,9 +328,11 @@ package final class ApplyWorker: @unchecked Sendable {
     }
 
     private func updateBackpressure() {
-        let age = bufferingSince.map { (host.monotonic - $0) / 1_000_000 } ?? 0
+        // A buffer that waits by choice is no backlog.
+        let age = (stateMachine.isFlushing ? bufferingSince : nil).map { (host.monotonic - $0) / 1_000_000 } ?? 0
         let backlog = queries.hasWaiters ? 1 : flushPolicy.backlog(age: age)
         flushWorker.bufferBacklog.withLock { $0 = backlog }
+        flushWorker.hasBufferedChanges.store(bufferingSince != nil, ordering: .relaxed)
         // Each commit wakes this thread, so the limit does not outlast its flush.
         let awaitsFlush = stateMachine.isFlushing && !flushWorker.isStalled
         pendingAllowed.store(awaitsFlush ? flushPolicy.pendingBytesAllowed : .max, ordering: .relaxed)

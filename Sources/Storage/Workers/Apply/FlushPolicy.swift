@@ -20,7 +20,7 @@ struct FlushPolicy {
     /// The multiple of its limits to which the buffer may grow during the flush in progress, if the disk and the history have space.
     var headroom = 1
 
-    /// A small buffer is flushed at this age, and any buffer after this much idle time. Under load a buffer grows up to the
+    /// A small buffer is due at this age, and any buffer after this much idle time. Under load a buffer grows up to the
     /// larger limits.
     static let ageMilliseconds = 200
     static let maxAgeMilliseconds = 1500
@@ -53,6 +53,18 @@ struct FlushPolicy {
         return changes >= Self.maxChanges || isFull
             || age >= (changes < Self.smallBufferChanges ? Self.ageMilliseconds : Self.maxAgeMilliseconds)
     }
+
+    /// Whether a flush that is due may still wait for more changes, because its fixed cost would be a large part of it.
+    ///
+    /// Not on a disk that is nearly full, because only a flush shows whether it still takes writes. The history also records the
+    /// previous values, and has a gap if one flush exceeds its space.
+    var mayWait: Bool {
+        changes < Self.worthwhileChanges && bytes < min(Self.maxBytes / 2, historyBytesAllowed / 8) && !isFull
+            && bytesAllowed > SpaceBudget.minWALBytes
+    }
+
+    /// It also bounds what a restart, or a command that reads the files, has to apply from the log.
+    static let worthwhileChanges = 4096
 
     var isFull: Bool { bytes >= allowed(Self.maxBytes) || dirtyBytes >= allowed(Self.maxDirtyBytes) }
 

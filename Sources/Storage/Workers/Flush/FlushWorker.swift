@@ -46,12 +46,14 @@ package final class FlushWorker: @unchecked Sendable {
     private var phase = Phase.ready
     /// When maintenance is due unless an item arrives first, in monotonic nanoseconds.
     private var idleWorkAt: Int64 = 0
-    /// The time of the first attempt to write the current buffer.
+    /// The time of the first attempt to write the latest buffer.
     private var writeStart: Int64 = 0
     /// The items that have arrived and are not done.
     private var queue = Deque<Item>()
     package let revisionPins = RevisionPins()
     let bufferBacklog = Mutex(0.0)
+    /// Whether the apply thread has changes for a later flush.
+    let hasBufferedChanges = Atomic<Bool>(false)
     package private(set) var store: StateWriter
     package let readerGuard: LongReaderGuard
     private let presence: Mutex<FilePresence>
@@ -297,10 +299,20 @@ package final class FlushWorker: @unchecked Sendable {
             store.releaseCacheMemory()
             host.releaseMemory()
             hasCachedPages = false
-        } else {
+        } else if isVacuuming || !vacuumWaiters.isEmpty || eraser.isPending || isIdleVacuumDue {
             try vacuum()
         }
     }
+
+    /// A vacuum ends with a checkpoint and its syncs, which must not follow each flush of a trickle, nor each of its pauses.
+    private var isIdleVacuumDue: Bool {
+        if hasBufferedChanges.load(ordering: .relaxed) { return false }
+        let walBytes = FileOperations.size(settings.directory.stateDatabase + "-wal") ?? 0
+        return store.needsVacuum || walBytes >= Self.worthwhileWALBytes || host.monotonic - writeStart >= Self.longIdleNanoseconds
+    }
+
+    private static let worthwhileWALBytes = 1 << 20
+    private static let longIdleNanoseconds: Int64 = 60_000_000_000
 
     private func completeDueVacuumWaiters() {
         let isVacuumed = !needsVacuum && !isCompacting && !hasPinnedRows

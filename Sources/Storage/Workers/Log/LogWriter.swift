@@ -31,6 +31,7 @@ package final class LogWriter: @unchecked Sendable {
     package let readerGuard: LongReaderGuard
     private var retry = WriteRetry()
     private let eraser: LogEraser
+    private let commitMarker: CommitMarker
     /// The files that a commit goes to; checked before each one.
     private let dataFiles: FilePresence
     /// Checked at each inspection.
@@ -38,6 +39,7 @@ package final class LogWriter: @unchecked Sendable {
     private var hasLockFiles = true
     /// Monotonic nanoseconds.
     private var nextInspection: Int64 = 0
+    private var nextMark: Int64 = 0
     private var lastWrite: Int64
     private let logDirectory: String
     private let isOnStateDisk: Bool
@@ -62,6 +64,7 @@ package final class LogWriter: @unchecked Sendable {
 
     package init(store: LogStore, eraser: LogEraser, flushWorker: FlushWorker, _ settings: WorkerSettings, host: any WorkerHost) {
         (self.store, self.eraser) = (store, eraser)
+        commitMarker = CommitMarker(of: store)
         let paths = settings.directory
         readerGuard = LongReaderGuard(file: paths.log)
         (logDirectory, isOnStateDisk) = (paths.logDirectory, paths.isLogOnStateDisk)
@@ -88,7 +91,7 @@ package final class LogWriter: @unchecked Sendable {
         host.wake(.log)
     }
 
-    /// Records the commit index for the hard state. It is stored with the next write, so the thread is not woken.
+    /// Records the commit index for the `CommitMarker` and for the hard state at shutdown. The thread is not woken.
     package func recordCommitIndex(committed index: Index) { committed.store(index.value, ordering: .relaxed) }
 
     /// Ends the thread after it has written all queued requests, or immediately on a full disk.
@@ -111,9 +114,11 @@ package final class LogWriter: @unchecked Sendable {
         assert(queue.isEmpty && group.isEmpty && retry.nextAttempt == nil, "log: only a stall leaves work for the next step")
         let now = host.monotonic
         let untilStep = isCompacting ? Self.minCompactionPauseNanoseconds + pace.delay(at: now) : .max
-        return .wait(until: now + min(untilStep, WriteRetry.inspectionNanoseconds))
+        return .wait(until: now + min(untilStep, commitMarker.isBehind ? Self.markNanoseconds : WriteRetry.inspectionNanoseconds))
     }
 
+    /// The interval at which the `CommitMarker` advances.
+    private static let markNanoseconds: Int64 = 100_000_000
     private static let minCompactionPauseNanoseconds: Int64 = 1_000_000
 
     /// Returns false, like the other steps below, if it has stalled or the thread must end.
@@ -158,6 +163,11 @@ package final class LogWriter: @unchecked Sendable {
             guard try requireLockFiles() else { return false }
         }
         if mustInspect || bytesUnmeasured >= LogWriter.bytesBetweenMeasurements { measureSpace() }
+        if now >= nextMark {
+            nextMark = now + Self.markNanoseconds
+            updateStoreCommitIndex()
+            try commitMarker.advance()
+        }
         let isIdleStep = isStepDue && now - lastWrite >= PacingRule.idleNanoseconds
         if isStepDue {
             let start = host.monotonic

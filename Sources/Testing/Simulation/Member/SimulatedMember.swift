@@ -72,7 +72,8 @@ final class SimulatedMember {
         links = SimulatedLinks(loop)
         readPool = SimulatedReadPool(loop)
         workerHost = SimulatedWorkerHost(loop, stores.termRuns)
-        let settings = WorkerSettings(stores.directory, drawnFrom: &loop.random)
+        var settings = WorkerSettings(stores.directory, drawnFrom: &loop.random)
+        if let history = loop.world.settings.history { settings.flushDelay = history.flushDelay }
         flushWorker = FlushWorker(store: stores.stateWriter, settings, host: workerHost)
         applyWorker = ApplyWorker(
             stores.stateMachine, stores.stateReader, flushWorker: flushWorker, detached: readPool, settings, host: workerHost)
