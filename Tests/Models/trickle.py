@@ -15,7 +15,9 @@ from harness import SCRATCH, UTL, b64, children, start_cluster, until, utl
 
 # The budgets, as syncs and bytes. A write has a value of 500 bytes. A slow machine takes longer, and so may flush more often.
 MEMBER_WRITE, MEMBER_SECOND = (1, 4_500), (0.8, 14_000)
-RECORDER_WRITE, RECORDER_SECOND = (0, 2_500), (0.99, 14_000)
+RECORDER_WRITE, RECORDER_SECOND = (0, 2_500), (0.85, 14_000)
+# The measurement can begin just before one flush, and end just after another.
+FLUSH_SECONDS = 10
 WRITES_A_SECOND = 4
 PRELOAD = os.path.join(SCRATCH, "counters.so")
 
@@ -61,7 +63,7 @@ def check_cost(name, source, directory, read, write_budget, second_budget):
         trickle(source, 10)
     assert len(flushed) >= 3, f"{name}: the trickle is not flushed while it lasts"
     for unit, first, last, each_write, each_second in zip(("syncs", "bytes"), before, read(), write_budget, second_budget):
-        budget = writes * each_write + (time.monotonic() - start) * each_second
+        budget = writes * each_write + (time.monotonic() - start + FLUSH_SECONDS) * each_second
         print(f"{name}: {last - first} {unit} for {writes} writes; the budget is {budget:.0f}")
         assert 0 < last - first <= budget
 

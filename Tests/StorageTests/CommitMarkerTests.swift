@@ -34,6 +34,18 @@ struct CommitMarkerTests {
     @Test(arguments: [[1, 1], [1, 1, 1, 1], [1, 1, 2, 2]] as [[Term]])
     func provesNothingAboutOtherEntries(terms: [Term]) throws { #expect(try provenIndex(terms: terms) == 0) }
 
+    @Test func restartDoesNotLowerIt() throws {
+        let directory = try TemporaryDirectory()
+        var log = try makeLog(directory.file("log"), terms: [1, 1, 1])
+        for index: Index in [3, 1] {
+            log.advanceCommitIndex(index)
+            try CommitMarker(of: log).advance()
+            try log.close()
+            log = try LogStore(directory.file("log"))
+        }
+        #expect(CommitMarker.committedIndex(in: try LogContents(log.connection)) == 3)
+    }
+
     @Test func provesNothingIfItIsCorrupt() throws {
         #expect(try provenIndex(terms: [1, 2, 2, 2]) { $0[1] ^= 1 } == 0)
         #expect(try provenIndex(terms: [1, 2, 2, 2]) { $0.removeLast() } == 0)

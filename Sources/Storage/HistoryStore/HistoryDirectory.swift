@@ -128,7 +128,9 @@ private struct Listing {
     ) {
         (self.path, segments, self.bases) = (path, found, bases)
         for (file, error) in failed.map({ ($0.file, $0.error) }) {
-            guard file.isOpen, FileSystem.simulated == nil, FileOperations.size("\(path)/\(file.name)-journal") ?? 0 > 0 else {
+            // A commit zeroes the header of the journal (sqlite.org/pragma.html#pragma_journal_mode).
+            let journal = "\(path)/\(file.name)-journal"
+            guard file.isOpen, FileSystem.simulated == nil, FileOperations.readSmallFile(journal)?.first ?? 0 != 0 else {
                 unreadable.append(.init(file: file, error: error))
                 continue
             }

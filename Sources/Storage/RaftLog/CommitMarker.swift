@@ -1,21 +1,27 @@
 import Codec
+import Glibc
 import Raft
 import StorageFiles
 
 /// The file `log.db.commit`, which names a recent committed entry. Commands apply the log up to it, and so need not wait for a flush.
 ///
-/// The server never reads or syncs it. A marker that is missing, torn or old only proves less.
+/// The server neither syncs it nor relies on it. A marker that is missing, torn or old only proves less.
 ///
 /// Format: the entry's index, term and chain checksum, and a CRC32C of the cluster ID, the member ID and these three.
 package final class CommitMarker {
     private let log: LogStore
     private let file: WordFile
-    private var marked: Index = 0
+    private var marked: Index
 
     /// Confined to the thread that writes the log.
     package init(of log: LogStore) {
         self.log = log
-        file = WordFile(LogFiles.commitMarkerPath(of: log.connection.path))
+        let path = LogFiles.commitMarkerPath(of: log.connection.path)
+        // A run as root must not leave a file that stops the next one.
+        if FileSystem.simulated == nil, access(path, W_OK) != 0 { unlink(path) }
+        file = WordFile(path)
+        // Until it hears from a leader, a restarted member knows less than its marker does.
+        marked = (try? LogContents(log.connection)).map(Self.committedIndex) ?? 0
     }
 
     /// Whether the log has entries after the marked one.

@@ -51,6 +51,8 @@ package struct DirectoryStatus: Sendable {
     package let treeSchema: Int
 
     package init(_ path: String, progress: ProgressReport? = nil) throws(StorageError) {
+        // The windows of the history come from its files.
+        DirectoryReader.requestFlush(of: try ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
         let directory = reader.directory
         self.path = directory.path

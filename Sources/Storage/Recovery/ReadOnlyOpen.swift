@@ -50,10 +50,14 @@ package enum ReadOnlyOpen {
     }
 
     static func reader(of directory: DataDirectory) throws(StorageError) -> DirectoryReader {
-        FlushSignal(directory).requestUnloggedChanges()
+        let signal = FlushSignal(directory)
+        signal.requestUnloggedChanges()
+        defer { signal.setRequested(false) }
         var reader = try DirectoryReader(directory)
         let lastIndex = reader.tail.position.index
-        for _ in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {
+        for poll in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {
+            // The commit marker is overdue. This user may be unable to read it.
+            if poll == 2 { signal.setRequested(true) }
             usleep(pollMicroseconds)
             reader = try DirectoryReader(directory)
         }

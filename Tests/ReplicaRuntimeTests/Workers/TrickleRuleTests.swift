@@ -24,6 +24,7 @@ struct TrickleRuleTests {
         #expect(FlushPolicy(changes: 100, bytes: 200_000).mayWait)
         #expect(!FlushPolicy(changes: 5000, bytes: 200_000).mayWait)
         #expect(!FlushPolicy(changes: 100, bytes: 200_000, historyBytesAllowed: 1 << 20).mayWait)
+        #expect(!FlushPolicy(changes: 100, bytes: 30_000, historyBytesAllowed: 48 << 20, deletions: 100).mayWait)
         #expect(!FlushPolicy(changes: 1, bytes: 100, bytesAllowed: 512 << 10).mayWait)
     }
 }

@@ -17,6 +17,7 @@ final class ThreadHost: WorkerHost, Sendable {
     private let environment: WorkerEnvironment
 
     private static let maxQueuedFrees = 8
+    private static let signalPollNanoseconds: Int64 = 50_000_000
 
     init(_ environment: WorkerEnvironment) { self.environment = environment }
 
@@ -25,15 +26,22 @@ final class ThreadHost: WorkerHost, Sendable {
     }
 
     func start(_ worker: ApplyWorker) -> WorkerThread {
-        WorkerThread(name: "apply") { [self] in run(applyInbox, nil, worker.step) }
+        WorkerThread(name: "apply") { [self] in
+            let signal = FlushSignal(environment.directory)
+            var nextPoll = Int64.min
+            // Steps keep coming for as long as there is something to flush.
+            run(applyInbox, nil) { (items) throws(StorageError) in
+                guard monotonic >= nextPoll else { return try worker.step(items) }
+                nextPoll = monotonic + Self.signalPollNanoseconds
+                return try worker.step(signal.isRequested ? items + [.flushEarly] : items)
+            }
+        }
     }
 
     func start(_ worker: FlushWorker) -> WorkerThread {
         WorkerThread(name: "flush") { [self] in
-            let signal = FlushSignal(environment.directory)
             func step(_ items: [FlushWorker.Item]) throws(StorageError) -> NextStep {
                 Allocator.maintain()
-                if items.isEmpty, signal.isRequested { submit(toApply: .flushEarly) }
                 return try worker.step(items)
             }
             WritePacer.run(backlog: { worker.backlog }, { flushProgress.run { run(flushInbox, flushProgress, step) } })

@@ -32,14 +32,17 @@ package final class ArchivedTimeline {
     /// Set if names do not suffice: that of an open segment lacks its end, and a member renames its files at any time.
     private(set) var whole: HistoryDirectory?
 
+    /// Set for the history of a member or a recorder that was killed with entries which only its log has.
+    package private(set) var unflushedNotice: String?
+
     /// - Parameter path: A member's history directory may be given too.
     package init(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) {
         let (directory, prefix) = Archive.locate(path)
         (self.path, self.directory, self.source) = (path, directory, source)
         timeline = Archive.timeline(of: path)
-        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
-        let isOwnHistory = [path, "./" + path].contains(owner.history)
-        if isOwnHistory { DirectoryReader.requestFlush(of: owner) }
+        // `history` itself may be a link to another disk, or the path a link to it.
+        let owner = [path, FileOperations.resolved(path)].compactMap(Self.owner(ofHistory:)).first
+        if let owner { DirectoryReader.requestFlush(of: owner) }
         names = try source.list(directory)
         let start = prefix?.description ?? ""
         var encoded: [(file: HistoryFile, name: String)] = []
@@ -57,11 +60,23 @@ package final class ArchivedTimeline {
             failures[file] = .rejected("\(directory)/\(name) cannot be read; decompress or decrypt it, or use --restore-command")
         }
         listed.sort { $0.start < $1.start }
-        if isOwnHistory {
+        if let owner {
             whole = try HistoryDirectory(of: owner, cluster: nil)
+            if FileSystem.simulated == nil, owner.lockHolder == .unlocked, let end = whole?.windows.last?.end.index,
+                let last = try? DirectoryReader.logOnly(owner).last(), last.value > end
+            {
+                unflushedNotice =
+                    "the history ends at index \(end), but the log beside it goes on to \(last); for the latest state, "
+                    + "restore the result of: etcliteutl backup \(owner.path) FILE"
+            }
         } else if listed.contains(where: \.isOpen) {
             whole = try open()
         }
+    }
+
+    private static func owner(ofHistory path: String) -> DataDirectory? {
+        let owner = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(path)))
+        return [path, "./" + path].contains(owner.history) ? owner : nil
     }
 
     // MARK: Names

@@ -123,7 +123,11 @@ extension DirectoryReader {
         guard FileSystem.simulated == nil, directory.lockHolder != .unlocked else { return }
         let signal = FlushSignal(directory)
         signal.requestUnloggedChanges()
-        guard let committed = try? DirectoryReader(directory).committed else { return }
+        // A recorder flushes no unconfirmed entry.
+        func target(_ reader: DirectoryReader) -> Index {
+            MarkerFile.recording.exists(in: directory) ? reader.log.hardState.commit : reader.committed
+        }
+        guard let committed = try? target(DirectoryReader(directory)) else { return }
         signal.request { (try? storedState(directory).state.applied.index) ?? committed >= committed }
     }
 

@@ -33,15 +33,17 @@ package final class FlushSignal {
 
     // MARK: For a command
 
+    package func setRequested(_ isRequested: Bool) { hold(.requested, isRequested) }
+
     /// Returns when a recorder has logged all that it had received.
     package func requestUnloggedChanges() { request { !isHeldElsewhere(.unlogged) } }
 
     /// Asks for a flush unless `isDone`, and waits for that with a time limit.
     package func request(until isDone: () -> Bool) {
-        defer { hold(.requested, false) }
+        defer { setRequested(false) }
         for _ in 0..<Self.maxPolls {
             if isDone() { return }
-            hold(.requested, true)
+            setRequested(true)
             usleep(Self.pollMicroseconds)
         }
     }

@@ -90,7 +90,7 @@ final class LogPlacement {
 
     private func copy(from source: WALDirectory, to target: WALDirectory) throws(StorageError) {
         // The WAL comes first: if a shell checkpoints it meanwhile, its commits are in the database file.
-        let companions = ["-wal", ".end"].map { (source.log + $0, target.log + $0) }
+        let companions = ["-wal", ".end", ".commit"].map { (source.log + $0, target.log + $0) }
         do throws(StorageError) {
             for (old, new) in companions + [(source.log, target.incomingLog)] where FileOperations.exists(old) {
                 try FileOperations.copy(old, to: new)

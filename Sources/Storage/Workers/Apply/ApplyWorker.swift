@@ -66,6 +66,7 @@ package final class ApplyWorker: @unchecked Sendable {
     private let host: any WorkerHost
     /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
     private var bufferingSince: Int64?
+    private var bufferedDeletions = 0
     private var trickle = TrickleRule()
     private var lastFlushAt: Int64 = 0
     /// The size by which the outcomes that are not posted yet exceed their entries.
@@ -76,6 +77,7 @@ package final class ApplyWorker: @unchecked Sendable {
     private var flushPolicy: FlushPolicy {
         var policy = flushWorker.policy(changes: stateMachine.bufferedChanges, bytes: stateMachine.bufferedBytes)
         policy.headroom = headroom
+        policy.deletions = bufferedDeletions
         return policy
     }
 
@@ -197,6 +199,7 @@ package final class ApplyWorker: @unchecked Sendable {
         stateMachine.maxResponseBytes = old.maxResponseBytes
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
+        bufferedDeletions = 0
         for (_, bytes) in exchange(&unapplied, with: []) { queuedBytes.subtract(bytes, ordering: .relaxed) }
         guard stateMachine.applied == manifest.applied else {
             throw .corrupted(
@@ -282,6 +285,7 @@ package final class ApplyWorker: @unchecked Sendable {
             batch.add(entry, outcome, of: stateMachine, nanoseconds: host.monotonic - entryStart)
             if bufferingSince == nil { bufferingSince = entryStart }
             trickle.recordWrite(at: entryStart)
+            if case .mvcc(_, let events, _) = outcome { bufferedDeletions += events.count { $0.isDeletion } }
             loadedBytes += max(0, outcome.bytes - entry.payload.size)
             // Small entries can load large values, which must pile up neither ahead of the event loop nor in the write buffer.
             if loadedBytes > ApplyWorker.maxLoadedBytes || stateMachine.bufferedBytes - bufferedAtStart > ApplyWorker.maxGrowth {
@@ -322,6 +326,7 @@ package final class ApplyWorker: @unchecked Sendable {
         }
         guard let buffer = stateMachine.freeze() else { return }
         bufferingSince = nil
+        bufferedDeletions = 0
         lastFlushAt = now
         headroom = FlushPolicy.headroom(deletedKeys: buffer.largeDeletionKeys, after: headroom)
         flushWorker.handoff.submit(buffer)

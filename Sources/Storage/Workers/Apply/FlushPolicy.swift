@@ -19,6 +19,8 @@ struct FlushPolicy {
     var historyBytesAllowed = Int.max
     /// The multiple of its limits to which the buffer may grow during the flush in progress, if the disk and the history have space.
     var headroom = 1
+    /// The v3 keys that the buffer deletes. The history records their values, whose sizes only the flush finds out.
+    var deletions = 0
 
     /// A small buffer is due at this age, and any buffer after this much idle time. Under load a buffer grows up to the
     /// larger limits.
@@ -60,9 +62,11 @@ struct FlushPolicy {
     /// previous values, and has a gap if one flush exceeds its space.
     var mayWait: Bool {
         changes < Self.worthwhileChanges && bytes < min(Self.maxBytes / 2, historyBytesAllowed / 8) && !isFull
-            && bytesAllowed > SpaceBudget.minWALBytes
+            && bytesAllowed > SpaceBudget.minWALBytes && deletions <= historyBytesAllowed / Self.largeValueBytes
     }
 
+    /// More than the default limit of a request.
+    private static let largeValueBytes = 2 << 20
     /// It also bounds what a restart, or a command that reads the files, has to apply from the log.
     static let worthwhileChanges = 4096
 
