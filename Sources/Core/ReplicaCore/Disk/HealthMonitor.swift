@@ -91,7 +91,8 @@ final class HealthMonitor: ReplicaComponent {
 
     /// A disk that hangs is no reason by itself: the member answers from memory until that is full, and then it lags.
     private var shouldLeaveService: Bool {
-        disk.findings.isLagging || disk.findings.isUnheard || timers.monotonic < failureSettles && areOthersQuorum
+        let isFailing = disk.writeFailure != nil || disk.isOutOfService && timers.monotonic < failureSettles
+        return disk.findings.isLagging || disk.findings.isUnheard || isFailing && areOthersQuorum
     }
 
     private var requiredSpace: DiskSpace {
