@@ -41,6 +41,8 @@ struct FailpointTests {
     private static let undoFailpoints = ["record.listed-key", "record.set-aside", "undelete.after-stage"]
     /// Only a newer release reaches this one, in tools/release-tests/upgrade.
     private static let upgradeFailpoints = ["tree.migrated"]
+    /// Tests/Models/auto_join.py covers these.
+    private static let joinFailpoints = ["auto-join.removed", "auto-join.admitted", "auto-join.caught-up", "auto-join.restored"]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]
     private static let replayFailpoints = ["replay.tree-made", "replay.before-rename"]
@@ -65,7 +67,7 @@ struct FailpointTests {
             + SpaceReclamationTests.failpoints + Self.importFailpoints
             + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
             + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints + LogRepairTests.failpoints
-            + ErasureTests.failpoints + Self.undoFailpoints + Self.upgradeFailpoints
+            + ErasureTests.failpoints + Self.undoFailpoints + Self.upgradeFailpoints + Self.joinFailpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 

@@ -2,6 +2,7 @@ import History
 import HistoryStore
 import NIOCore
 import PeerTransport
+import Raft
 import ReplicaCore
 import StateTransfer
 import StorageFiles
@@ -126,6 +127,8 @@ package final class ReplicaService: @unchecked Sendable {
     package func suspect(because reason: String) { onLoop.quarantine.suspect(because: reason) }
 
     package var status: ReplicaStatus { onLoop.statistics.status }
+    package var memberChanges: MemberChanges { onLoop.memberChanges }
+    package func isConnected(to member: UInt64) -> Bool { network.isConnected(MemberID(member)) }
     package var isQuarantined: Bool { onLoop.quarantine.isActive }
     package var members: [MemberRecord] { onLoop.membership.records }
 

@@ -34,7 +34,7 @@ extension ServerConfiguration {
     func verify(_ cluster: InitialCluster, _ hostEnvironment: HostEnvironment) throws(StartupError) {
         do {
             try cluster.verify(
-                name: name, advertised: initialClusterState == .new ? initialAdvertisePeerURLs : nil,
+                name: name, advertised: initialClusterState == .new || joinsAutomatically ? initialAdvertisePeerURLs : nil,
                 resolve: hostEnvironment.resolve)
         } catch {
             throw .fatal(error.text)
@@ -43,6 +43,7 @@ extension ServerConfiguration {
 
     /// Runs the bootstrap checks that need no contact with other members.
     func verifyBootstrapFlags(hostEnvironment: HostEnvironment) throws(StartupError) {
+        try verifyAutoJoinFlags()
         guard discovery.url.isEmpty || initialClusterState == .new else {
             throw .fatal("discovery URL should not be set when joining existing initial cluster")
         }
@@ -52,6 +53,15 @@ extension ServerConfiguration {
         // With DNS discovery, the members are not known until the SRV lookup.
         guard discovery.domain.isEmpty else { return }
         _ = try bootstrapCluster(hostEnvironment: hostEnvironment)
+    }
+
+    func verifyAutoJoinFlags() throws(StartupError) {
+        guard initialRestore.isEmpty || joinsAutomatically && walDirectory == nil else {
+            throw .fatal("--initial-restore needs --auto-join, and no --wal-dir; otherwise, use etcliteutl restore")
+        }
+        guard !joinsAutomatically || discovery.token == nil && discovery.domain.isEmpty && joinPeers.isEmpty else {
+            throw .fatal("--auto-join must know all members; name them in --initial-cluster, without discovery or -peers")
+        }
     }
 
     func bootstrapCluster(_ cluster: InitialCluster, hostEnvironment: HostEnvironment = .live) throws(StartupError)

@@ -8,7 +8,7 @@ import TLS
 
 /// A cluster as one of its members reports it on the peer port.
 struct RunningCluster: Equatable, Sendable {
-    struct Member: Decodable, Equatable, Sendable {
+    struct Member: Codable, Equatable, Sendable {
         let id: UInt64
         let peerURLs: [String]
         var name: String?

@@ -20,7 +20,7 @@ enum OptionTable {
     /// The flags that no etcd has.
     static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
         "v2-max-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
-        "open-v2-keys", "open-v3-keys", "legacy-auth", "import-etcd-dry-run",
+        "open-v2-keys", "open-v3-keys", "legacy-auth", "import-etcd-dry-run", "auto-join", "initial-restore",
     ])
 
     private static let byName: [String: Option] = Dictionary(
@@ -134,6 +134,11 @@ enum OptionTable {
         Option(
             "initial-cluster-token", .text, "etcd-cluster",
             "Token that distinguishes clusters with the same peer URLs; member and cluster IDs are derived from it."),
+        Option(
+            "auto-join", .boolean, "false",
+            "With an empty data directory, join the members of --initial-cluster under a new ID; form a cluster only if all are empty."
+        ),
+        Option("initial-restore", .text, "", "Backup, etcd snapshot or archive from which --auto-join starts a new cluster."),
         Option(
             "advertise-client-urls", .urls, "http://localhost:2379",
             "Comma-separated URLs at which clients reach this member."),

@@ -68,6 +68,9 @@ package struct ServerConfiguration: Equatable, Sendable {
     var importsEtcd: Bool { settings.boolean("import-etcd") || isImportDryRun }
     var isImportDryRun: Bool { settings.boolean("import-etcd-dry-run") }
     var healsAutomatically: Bool { settings.boolean("auto-heal") }
+    var joinsAutomatically: Bool { settings.boolean("auto-join") }
+    /// Empty for none.
+    var initialRestore: String { settings.text("initial-restore") }
     /// The minimum pause between two passes of the scrub; 0 turns it off.
     var scrubIntervalNanoseconds: Int64 { settings.duration("scrub-interval") }
     var etcdVersion: String { settings.textOrDefault("etcd-version") }

@@ -291,6 +291,11 @@ final class ServerLifecycle: @unchecked Sendable {
             // Before the cluster is asked to add this member.
             try directory.requireNoRemains()
             let bootstrap = try resolveBootstrapCluster()
+            if !bootstrap.isJoining, !configuration.initialRestore.isEmpty {
+                try configuration.verifyAutoJoinFlags()
+                try InitialRestore.run(configuration, in: directory)
+                return try openReplica(clients, nil)
+            }
             settings.member = MemberID(bootstrap.localID)
             settings.cluster = ClusterID(bootstrap.clusterID)
             settings.isJoining = bootstrap.isJoining
@@ -329,7 +334,9 @@ final class ServerLifecycle: @unchecked Sendable {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
             let peers = PeerHandler(configuration: self.api) { PeerPortInfo(service.status, members: service.members) }
             peers.snapshots = HealingSnapshotEndpoint(service)
-            self.peerGate.open(importVote.map { $0.makeHandler(next: peers) } ?? peers)
+            let handler: any HTTPResponder = importVote.map { $0.makeHandler(next: peers) } ?? peers
+            let admits = self.configuration.joinsAutomatically
+            self.peerGate.open(admits ? JoinEndpoint(service, client: self.peerClient, next: handler) : handler)
             try clients.attach(service)
         }.wait()
         do { try EtcdMarker.create(in: directory.member) } catch { embed.warning("\(error); the next start tries again") }
@@ -348,6 +355,13 @@ final class ServerLifecycle: @unchecked Sendable {
     private func resolveBootstrapCluster() throws -> BootstrapCluster {
         let log = Logger(label: "etcdserver")
         let client = peerClient
+        if configuration.joinsAutomatically {
+            let newcomer = try Newcomer(configuration)
+            try loop.submit { self.peerGate.open(newcomer.makeHandler()) }.wait()
+            let cluster = try newcomer.waitForCluster(using: client) { Logger(label: "auto-join").notice("\($0)") }
+            Failpoint.hit("auto-join.admitted")
+            return cluster
+        }
         if !configuration.joinPeers.isEmpty {
             try loop.submit { self.peerGate.open(PortHandler.unavailable) }.wait()
             let join = PeersJoin(
@@ -391,6 +405,7 @@ final class ServerLifecycle: @unchecked Sendable {
     /// Starts serving clients. Called on the event loop once the member is published.
     private func serve(_ clients: ClientLoops) {
         guard let replica else { preconditionFailure("the member was published before its replica started") }
+        if configuration.joinsAutomatically { replica.promoteSelf() }
         do throws(StorageError) {
             try clients.startServing(replica).whenComplete { [self] _ in
                 healingReports?.cancel()

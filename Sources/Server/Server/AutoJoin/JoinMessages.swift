@@ -1,0 +1,61 @@
+import FoundationEssentials
+import GoCompat
+import HTTPTransport
+import NIOCore
+
+/// The response to `GET /etclite/join` on the peer port. See docs/architecture/auto-join.md.
+struct JoinStatus: Codable, Equatable, Sendable {
+    static let path = "/etclite/join"
+
+    /// Nil while the data directory is empty.
+    var cluster: UInt64?
+    var isLeader = false
+    /// Of an empty member: its `--initial-cluster`, and the number of its request for admission, if one is in progress.
+    var initialCluster: [String] = []
+    var attempt: UInt64?
+}
+
+/// The body of `POST /etclite/join`.
+struct JoinRequest: Codable, Sendable {
+    /// Must be present. A web page cannot send a field with this prefix.
+    static let field = "Sec-Etclite-Join"
+
+    let name: String
+    let peerURLs: [String]
+    let attempt: UInt64
+    /// The latest `FormatVersion` that the newcomer supports.
+    let format: Int
+}
+
+/// The response to a `JoinRequest` that has succeeded. Otherwise the body is the reason, as text.
+struct JoinGrant: Codable, Sendable {
+    let cluster: UInt64
+    let member: UInt64
+    let members: [RunningCluster.Member]
+}
+
+extension PeerClient {
+    func joinStatus(at url: String) async throws -> JoinStatus {
+        let response = try await get(JoinStatus.path, at: url, 3)
+        guard response.status == 200 else {
+            throw ResponseError(description: response.status == 404 ? "it runs without --auto-join" : "status \(response.status)")
+        }
+        return try CheckedJSON.decode(JoinStatus.self, from: response.body)
+    }
+
+    func requestAdmission(_ request: JoinRequest, at url: String) async throws -> JoinGrant {
+        let response = try await send(
+            HTTPClientRequest(
+                method: "POST", url: HTTPURL(parsing: url).with(target: JoinStatus.path), headers: [JoinRequest.field: "1"],
+                body: Array(JSONEncoder().encode(request)), deadlines: Self.deadlines(30)))
+        guard response.status == 200 else { throw ResponseError(description: String(decoding: response.body, as: UTF8.self)) }
+        return try CheckedJSON.decode(JoinGrant.self, from: response.body)
+    }
+}
+
+extension HTTPExchange {
+    func respond(encoding message: some Encodable) {
+        guard let body = try? JSONEncoder().encode(message) else { return respond(.serviceUnavailable, nil) }
+        respond(.ok, .json, body: ByteBuffer(bytes: body))
+    }
+}
