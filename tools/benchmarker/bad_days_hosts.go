@@ -18,7 +18,7 @@ import (
 
 const restartDelay = 3 * time.Second
 
-// The readiness probe of tools/packaging/statefulset.yaml.
+// The readiness probe of tools/packaging/chart/templates/statefulset.yaml.
 const probePath, probePeriod, probeTimeout, probeFailures = "/readyz?exclude=data_corruption", 5 * time.Second, 5 * time.Second, 3
 
 var prober = http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
