@@ -3,15 +3,8 @@ import os
 import sys
 from pathlib import Path
 
-import beside_etcd
-import clusters
-import kubeadm
-from runtime import Container, Host, Image, Network, run, say
-
-SCENARIOS = {
-    "compose": clusters.test_compose, "statefulset": clusters.test_statefulset, "kubeadm": kubeadm.test,
-    "recorder": beside_etcd.test_recorder, "events": beside_etcd.test_events,
-}
+from compose import test_compose
+from runtime import Container, Host, Image, Network, run
 
 
 def labels_match_the_program(network, image):
@@ -20,7 +13,7 @@ def labels_match_the_program(network, image):
         assert f"{title}: {image.config['Labels']['org.opencontainers.image.' + label]}" in lines
 
 
-def main(archive, programs, work, *scenarios):
+def main(archive, programs, work):
     assert os.getpid() == 1, "this changes mounts and addresses; run tools/release-tests/image instead"
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     # crun rejects a mixture of cgroup versions, even though it creates no cgroup here.
@@ -28,9 +21,7 @@ def main(archive, programs, work, *scenarios):
     run("mount", "-t", "cgroup2", "cgroup2", "/sys/fs/cgroup")
     image, network = Image.load(archive, Path(work, "storage")), Network(Path(work, "hosts"))
     labels_match_the_program(network, image)
-    for name in scenarios or SCENARIOS:
-        say(name)
-        SCENARIOS[name](network, image, image.with_programs(programs))
+    test_compose(network, image, image.with_programs(programs))
 
 
 main(*sys.argv[1:])

@@ -1,7 +1,6 @@
 """Hosts and containers, made of network namespaces and crun."""
 import itertools
 import json
-import re
 import subprocess
 import time
 from dataclasses import dataclass, field
@@ -44,11 +43,6 @@ def wait_until(description, condition):
         time.sleep(0.3)
 
 
-def code_blocks(document, heading):
-    section = Path(document).read_text().split(f"# {heading}\n")[1].split("\n##")[0]
-    return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
-
-
 def seccomp_profile():
     """The default of Podman and CRI-O, without the rules that depend on a capability."""
     profile = json.loads(Path("/usr/share/containers/seccomp.json").read_text())
@@ -72,8 +66,8 @@ class Image:
         return Image(details["FromImage"], Path(run(*buildah, "mount", container)), details["OCIv1"]["config"])
 
     def with_programs(self, prefix):
-        """An image in which the programs of a prefix, such as the real etcd, take precedence."""
-        return Image("", self.root, {"Env": ["PATH=/opt/bin:/opt/etcd/usr/bin:/usr/local/bin:/usr/bin"]}, [(prefix, "/opt", "ro")])
+        """An image in which the programs of a prefix take precedence."""
+        return Image("", self.root, {"Env": ["PATH=/opt/bin:/usr/local/bin:/usr/bin"]}, [(prefix, "/opt", "ro")])
 
 
 class Network:
@@ -112,10 +106,6 @@ class Host:
         folder.mkdir(parents=True, exist_ok=True)
         return folder
 
-    def get(self, url, *options):
-        curl = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--max-time", "15"]
-        return run("nsenter", f"--net=/run/netns/{self.namespace}", *curl, *options, url)
-
 
 @dataclass
 class Container:
@@ -126,8 +116,6 @@ class Container:
     # Each is a source, a destination, and "ro" or "rw".
     mounts: list = field(default_factory=list)
     user: str = ""
-    directory: str = ""
-    has_capabilities: bool = True
 
     @property
     def log(self):
@@ -151,12 +139,6 @@ class Container:
         """Runs another command with the same network, user, environment and mounts."""
         return run(*self.prepare(command), input=input)
 
-    def enter(self, *command):
-        """Runs a command in the running container, as `kubectl exec` does. It then sees that container's locks."""
-        process = self.host.directory / "process.json"
-        process.write_text(json.dumps(self.process_config(command)))
-        return run(*CRUN, "exec", "--process", process, self.process.args[-1])
-
     def prepare(self, command):
         name = f"container{next(serials)}"
         bundle = self.host.folder(f"bundles/{name}")
@@ -176,11 +158,11 @@ class Container:
 
     def process_config(self, command):
         uid, gid = map(int, (self.user or self.image.config.get("User") or "0:0").split(":"))
-        capabilities = [] if uid or not self.has_capabilities else [f"CAP_{name}" for name in CAPABILITIES]
+        capabilities = [] if uid else [f"CAP_{name}" for name in CAPABILITIES]
         return {
             "args": command,
             "env": self.image.config["Env"] + [f"{name}={value}" for name, value in self.environment.items()],
-            "cwd": self.directory or self.image.config.get("WorkingDir", "/"),
+            "cwd": self.image.config.get("WorkingDir", "/"),
             "user": {"uid": uid, "gid": gid},
             "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
             "noNewPrivileges": True,
