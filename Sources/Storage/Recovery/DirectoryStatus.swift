@@ -51,8 +51,6 @@ package struct DirectoryStatus: Sendable {
     package let treeSchema: Int
 
     package init(_ path: String, progress: ProgressReport? = nil) throws(StorageError) {
-        // The windows of the history come from its files.
-        DirectoryReader.requestFlush(of: try ReadOnlyOpen.directory(path))
         let reader = try ReadOnlyOpen.reader(path)
         let directory = reader.directory
         self.path = directory.path
@@ -70,10 +68,14 @@ package struct DirectoryStatus: Sendable {
         let cluster = identity.cluster
         timeline = Timeline(cluster: cluster, number: current.timeline)
         progress?("reading the history", 0, nil)
-        history = HistorySummary(summarizing: directory.history) { () throws(StorageError) in
+        var summary = HistorySummary(summarizing: directory.history) { () throws(StorageError) in
             let files = try HistoryDirectory(of: directory, cluster: cluster)
             return (files, files.bases.map(\.mark.position), files.segments.count)
         }
+        if holder != .unlocked, reader.unconfirmedTail == nil {
+            summary.extend(from: stored.value, to: StateMark(state).position)
+        }
+        history = summary
         applied = state.applied
         keysIndex = state.keysIndex
         revisions = state.revisions

@@ -36,6 +36,15 @@ package struct HistorySummary: Sendable {
         } catch { problems = [error.description] }
     }
 
+    /// Adds the entries after `flushed`, which a running member has yet to record. Commands read them from its log.
+    mutating func extend(from flushed: UInt64, to end: HistoryPosition) {
+        func extended(_ window: RetainedWindow) -> RetainedWindow {
+            window.end.index == flushed ? RetainedWindow(start: window.start, end: end) : window
+        }
+        windows = windows.map(extended)
+        restorable = restorable.map(extended)
+    }
+
     /// Summarizes each timeline. Most files are judged by their names.
     package static func timelines(of archive: Archive, progress: ProgressReport? = nil) -> [HistorySummary] {
         archive.directories.sorted().map { path in

@@ -312,7 +312,8 @@ package final class FlushWorker: @unchecked Sendable {
     }
 
     private static let worthwhileWALBytes = 1 << 20
-    private static let longIdleNanoseconds: Int64 = 60_000_000_000
+    /// Longer than the 10 s at which kubelets and Patroni write.
+    private static let longIdleNanoseconds: Int64 = 15_000_000_000
 
     private func completeDueVacuumWaiters() {
         let isVacuumed = !needsVacuum && !isCompacting && !hasPinnedRows
