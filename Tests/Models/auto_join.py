@@ -81,6 +81,10 @@ def lost_member_returns_despite_kills_and_the_cluster_grows():
     cluster.expect_complete()
     for member in cluster.members[3:]:
         cluster.lose_volume(member)
+    # A dead learner holds up no other.
+    die_at(cluster.members[3], "auto-join.admitted")
+    cluster.members[4].start()
+    cluster.members[4].wait_until_serving()
     cluster.start()
     cluster.expect_complete()
     return cluster

@@ -25,6 +25,11 @@ enum InitialRestore {
         let builder = try DirectoryBuilder(work.path)
         let notices: [String]
         if FileOperations.isDirectory(source) {
+            if let timelines = Archive(source)?.directories, timelines.count > 1 {
+                throw .rejected(
+                    "\(source) has several timelines; compare them with etcliteutl status, and set --initial-restore to one of: "
+                        + timelines.sorted().joined(separator: ", "))
+            }
             let plan = try ArchiveRestore(source, source: ArchiveSource(remote: nil, scratchPrefix: builder.scratch + "/files"))
             notices = try plan.run(as: member, with: builder).notices + plan.notices
         } else {

@@ -6,12 +6,12 @@ import StorageFiles
 
 /// The part of `--auto-join` in a member whose data directory is empty. See docs/architecture/auto-join.md.
 struct Newcomer: Sendable {
-    /// What one of the other members has said.
+    /// The response of one of the other members.
     struct Answer: Sendable {
         let name: String
         var url = ""
         var status: JoinStatus?
-        /// Why there is no status.
+        /// The error, if there is no status.
         var failure = ""
     }
 
@@ -100,7 +100,7 @@ struct Newcomer: Sendable {
             return .wait(reason: "all members are empty; restore one from a backup, or use --initial-cluster-state new")
         }
         if let other = answers.first(where: { $0.status != status }) {
-            return .wait(reason: "\(other.name) is joining a cluster, or has another --initial-cluster; give all the same one")
+            return .wait(reason: "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
         }
         let founder = members.keys.min() ?? name
         return founder == name ? .found : .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")

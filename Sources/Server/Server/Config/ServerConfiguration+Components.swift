@@ -32,6 +32,8 @@ extension ServerConfiguration {
         replica.forcesNewCluster = forceNewCluster
         replica.isStrict = settings.boolean("strict-reconfig-check")
         replica.maxLearners = Int(clamping: settings.signed("max-learners"))
+        // One learner that has died must not keep every other member from returning.
+        if joinsAutomatically, settings.source(of: "max-learners") == nil { replica.maxLearners = 8 }
         replica.accessPolicy = accessPolicy
         replica.slowApplyNanoseconds = slowApplyNanoseconds
         replica.maxV2Events = settings.count("v2-max-events")
