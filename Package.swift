@@ -235,7 +235,7 @@ let targets: [Target] = [
         dependencies: [
             "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
             "V2Store", "MVCC", "Members", "HTTPTransport", "TLS", "Manual", "History", "Kubernetes", "OperatorText",
-            "Presentation", "InspectCtl", "Discovery", argumentParser,
+            "Presentation", "InspectCtl", "Discovery", "EtcdClient", argumentParser,
         ]
             + nio,
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },

@@ -18,6 +18,7 @@ struct Outcome: Equatable {
 func etcdctl(
     _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "",
     password: String? = nil, environment: [String: String] = [:], style: OutputStyle = .plain,
+    kubeadmDirectory: String = "/nonexistent",
     findTargets: @escaping @Sendable (String) throws -> [ServiceDiscovery.Target] = { _ in [] }
 ) async -> Outcome {
     let collected = Collected()
@@ -37,7 +38,8 @@ func etcdctl(
     let context = ControlContext(
         extraCommands: InspectCommands.commands,
         environment: environment.merging(["ETCDCTL_API": "2"]) { one, _ in one }, console: console,
-        http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()), exitOnInterrupt: {},
+        http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()),
+        kubeadm: KubeadmCertificates(directory: kubeadmDirectory), exitOnInterrupt: {},
         findTargets: { domain, _ in try findTargets(domain) })
     let status = await CommandLineRunner(context: context).run(["/usr/bin/etcdctl"] + flags + words)
     return collected.outcome.withLock { outcome in

@@ -17,6 +17,11 @@ final class AccidentTests: ObjectHistory {
         return try WorkloadCheck(accident(), plan).shortfalls(of: plan, in: cluster).map { "\($0.key.name) \($0.deficit)" }
     }
 
+    private func interruptedJobs() throws -> [String] {
+        let (plan, cluster) = try plan()
+        return try WorkloadCheck(accident(), plan).interruptedJobs(of: plan, in: cluster).map(\.name)
+    }
+
     @Test func pauseEndsABurstAndRoutineTurnoverDoesNotBridgeIt() throws {
         put("secrets/n/a", "secrets/n/b", "secrets/n/c")
         put("jobs/n/run", owners: ["nightly"], kind: "CronJob")
@@ -134,6 +139,120 @@ final class AccidentTests: ObjectHistory {
         #expect(try Array(verdicts().values) == [.reinstalled])
     }
 
+    @Test func podOfADeletedNodeReturnsWithItAsANewPod() throws {
+        let spec = #"{"nodeName":"host","args":["\"\\\né",1.5,null,true]}"#
+        let collected = #"{"phase":"Failed","conditions":[{"reason":"DeletionByPodGC"}]}"#
+        put("minions/host")
+        put(
+            "pods/n/bare", "pods/n/unwanted", spec: spec,
+            status: #"{"phase":"Running","podIP":"10.1.0.1","qosClass":"Burstable"}"#)
+        delete("minions/host")
+        seconds += 90
+        put("pods/n/bare", spec: spec, status: collected)
+        put("pods/n/pod", owners: ["set"], spec: spec, status: collected)
+        delete("pods/n/bare", "pods/n/pod", "pods/n/unwanted")
+        #expect(try verdicts("host") == ["host": .restore, "bare": .restore])
+        let written = try #require(try plan("host").plan[key("pods/n/bare")]).next(after: nil).value
+        #expect(ObjectDecoder.decode(written)?.member("status")?.line == #"{"phase":"Pending","qosClass":"Burstable"}"#)
+        #expect(ObjectDecoder.decode(written)?.member("spec") == ObjectDecoder.decode(Array(spec.utf8)))
+    }
+
+    @Test func podThatCanEndWaitsWithItsDependentsUntilItsOldContainersAreGone() throws {
+        put("minions/host")
+        put("configmaps/n/owned", owners: ["task"])
+        for marked in [false, true] { put("pods/n/task", marked: marked, spec: #"{"nodeName":"host","restartPolicy":"Never"}"#) }
+        seconds += 30
+        delete("pods/n/task", "configmaps/n/owned")
+        var (plan, cluster) = try plan("task")
+        for (age, verdict) in [(Int64(60), UndeletePlan.Verdict.awaitsCleanup), (70, .restore)] {
+            cluster.update(states, at: (seconds + age) * 1_000_000_000)
+            plan.compare(with: cluster)
+            #expect(plan.items.map(\.verdict) == [verdict, verdict])
+        }
+    }
+
+    @Test func protobufPodIsRecognisedAsCollectedAndLosesItsStatus() {
+        func pod(_ status: String...) -> [UInt8] {
+            let body = field(1, field(1, "bare")) + field(2, field(10, "host")) + field(3, status.joined())
+            return Array(["k8s\0", field(1, field(1, "v1") + field(2, "Pod")), field(2, body)].joined().utf8)
+        }
+        let failed = pod(field(1, "Failed"), field(2, field(5, "DeletionByPodGC")), field(9, "Burstable"))
+        #expect(ObjectNode(key("pods/n/bare"), value: failed).lostHost == key("minions/host"))
+        #expect(StoredValueEdit.resettingStatus(ofPod: failed) == pod(field(1, "Pending"), field(9, "Burstable")))
+    }
+
+    @Test func routineDeletionsOfTheSelectionAreCounted() throws {
+        put("pods/n/done", "pods/other/done", status: #"{"phase":"Succeeded"}"#)
+        delete("pods/n/done", "pods/other/done", "pods/n/pod", "deployments/n/web")
+        var selection = DeletionSelection()
+        selection.namespace = "n"
+        let line = "Left out as routine: 2 objects (2 pods). If you need one, such as pods done -n n, undelete it by name."
+        #expect(try accident(in: selection).routine.routineLines == [line])
+    }
+
+    @Test(arguments: [false, true]) func rescuedJobIsNamedUnlessALaterPodExplainsItsSuccess(hasLaterPod: Bool) throws {
+        put("jobs/n/job", status: #"{"active":1}"#)
+        put("pods/n/worker", owners: ["job"], kind: "Job")
+        put("namespaces/n", marked: true)
+        delete("pods/n/worker")
+        put("namespaces/n")
+        if hasLaterPod { put("pods/n/later", owners: ["job"], kind: "Job", status: #"{"phase":"Succeeded"}"#) }
+        put("jobs/n/job", status: #"{"succeeded":1}"#)
+        #expect(try interruptedJobs() == (hasLaterPod ? [] : ["job"]))
+    }
+
+    @Test func jobThatSucceededBetweenTheDeletionOfItsPodAndItsOwnIsNamed() throws {
+        put("jobs/n/job", status: #"{"active":1}"#)
+        put("pods/n/worker", owners: ["job"], kind: "Job")
+        delete("pods/n/worker")
+        put("jobs/n/job", status: #"{"succeeded":1}"#)
+        delete("jobs/n/job")
+        put("jobs/n/job", status: #"{"succeeded":1}"#)
+        #expect(try interruptedJobs() == ["job"])
+    }
+
+    @Test func whatTheControlPlaneHasMadeAgainIsNoConflict() throws {
+        let paths = [
+            "serviceaccounts/kube-system/job-controller", "configmaps/kube-system/extension-apiserver-authentication",
+            "configmaps/kube-system/coredns", "serviceaccounts/n/robot", "serviceaccounts/kube-system/ci",
+        ]
+        func create(_ age: String) {
+            for path in paths { write(path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(age)-\#(key(path).name)"}}"#) }
+        }
+        create("old")
+        put("namespaces/kube-system")
+        put("secrets/kube-system/token", owners: ["old-ci"])
+        for path in paths + ["secrets/kube-system/token"] { delete(path) }
+        create("new")
+        #expect(try plan().plan.missing.map(\.key.name) == ["coredns", "robot", "ci"])
+    }
+
+    @Test func deletionThatWasUndoneIsNoNeighbourAndNoNamesake() throws {
+        for _ in 0..<2 {
+            put("namespaces/m", "secrets/n/a")
+            delete("namespaces/m", "secrets/n/a")
+        }
+        var selection = DeletionSelection()
+        selection.object = key("secrets/n/a")
+        #expect(try accident(in: selection).neighbours.map(\.root.returnedAt) == [nil])
+        #expect(try accident(in: selection).namesakes.isEmpty)
+    }
+
+    @Test func previewHasTheWritesFirstAndOneLineForWhatKubernetesMakesAgain() throws {
+        put("pods/n/pod", "pods/n/second", owners: ["set"], kind: "ReplicaSet")
+        put("secrets/n/a", "roles/n/b")
+        delete("secrets/n/a", "roles/n/b", "deployments/n/web", "replicasets/n/set", "pods/n/pod", "pods/n/second")
+        put("secrets/n/a", uid: "new")
+        let items = try plan().plan.items
+        #expect(items.map(\.key).countsText == "6 objects (2 pods, 1 deployments, 1 replicasets, 2 others)")
+        #expect(
+            items.lines() == [
+                "restore   deployments web -n n", "restore   replicasets set -n n", "restore   roles b -n n",
+                "skip      2 pods, which Kubernetes makes again",
+                "conflict  secrets a -n n  an object with this name was created since",
+            ])
+    }
+
     @Test func selectorsFollowKubectl() {
         let labels = ["app": "web", "a.io/tier": "front"]
         for text in ["app=web", "app == web, a.io/tier", "x!=y", "!x", "app in (db, web),x notin (y)"] {
@@ -155,7 +274,6 @@ final class AccidentTests: ObjectHistory {
     @Test(arguments: [
         ("minions/", #"{"podCIDR":"10.244.1.0/24"}"#, #"{"podCIDRs":["10.244.0.0/23"]}"#, #"{"podCIDR":"10.244.2.0/23"}"#),
         ("minions/", #"{"podCIDRs":["fd00:1::/64"]}"#, #"{"podCIDR":"fd00:1:0::/80"}"#, #"{"podCIDR":"fd00:2::/64"}"#),
-        ("pods/n/", #"{"podIP":"10.1.0.1"}"#, #"{"podIPs":[{"ip":"10.1.0.1"}]}"#, #"{"podIP":"10.1.0.1","phase":"Failed"}"#),
         ("services/specs/n/", #"{"clusterIP":"10.0.0.7"}"#, #"{"clusterIP":"10.0.0.7"}"#, #"{"clusterIP":"None"}"#),
     ])
     func addressGoesToItsLatestHolder(directory: String, old: String, same: String, other: String) throws {

@@ -19,6 +19,11 @@ class ObjectHistory {
 
     func key(_ path: String) -> ObjectKey { ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path) }
 
+    /// A short protobuf field.
+    func field(_ number: UInt8, _ text: String) -> String {
+        String(decoding: [number << 3 | 2, UInt8(text.utf8.count)], as: UTF8.self) + text
+    }
+
     func write(_ path: String, _ value: String?) {
         let (key, revision) = (key(path), Int64(changes.count + 1))
         let old = states[key]

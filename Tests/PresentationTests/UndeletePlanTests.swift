@@ -48,9 +48,6 @@ final class UndeletePlanTests: ObjectHistory {
     }
 
     @Test func secretOfADependentGetsItsOwnersInASecondWrite() throws {
-        func field(_ number: UInt8, _ text: String) -> String {
-            String(decoding: [number << 3 | 2, UInt8(text.utf8.count)], as: UTF8.self) + text
-        }
         func secret(_ owner: String, status: String) -> String {
             let metadata = [field(5, "login"), owner, field(14, "finalizer")].joined()
             return ["k8s\0", field(1, field(2, "Secret")), field(2, field(1, metadata) + field(3, status)), field(3, "")].joined()
@@ -223,11 +220,30 @@ final class UndeletePlanTests: ObjectHistory {
     }
 
     @Test func olderReplicaSetComesFirstAndTheThirdLevelWaits() throws {
-        put("replicasets/n/next", owners: ["web"])
+        put("replicasets/n/next", owners: ["web"], spec: #"{"replicas":0}"#)
         delete("deployments/n/web", "replicasets/n/next", "replicasets/n/set", "pods/n/pod")
         let plan = try plan("web").plan
         #expect(
             plan.order.positions.map { "\(plan.items[$0].key.name) \(plan.waves[$0])" } == ["web 0", "set 0", "next 0", "pod 1"])
+    }
+
+    @Test func replicaSetsOfARolloutPrecedeTheirDeploymentWithoutOwners() throws {
+        put("replicasets/n/next", owners: ["web"])
+        put("configmaps/n/settings")
+        write("secrets/n/sealed", "k8s:enc:aescbc:v1:key:x")
+        delete("deployments/n/web", "replicasets/n/next", "replicasets/n/set", "configmaps/n/settings", "secrets/n/sealed")
+        let first = try plan().plan
+        #expect(
+            zip(first.items, first.waves).map { "\($0.key.name) \($1)" } == [
+                "web 1", "set 0", "next 0", "settings 0", "sealed 1",
+            ])
+        for owners in [[], ["web"]] {
+            let set = try plan().plan.items[1]
+            let value = set.next(after: states[set.key]).value
+            #expect(ObjectNode(set.key, value: value).owners.map(\.name) == owners)
+            write("replicasets/n/set", String(decoding: value, as: UTF8.self))
+        }
+        #expect(try verdicts()["set"] == .present)
     }
 
     @Test func containersComeFirstFamiliesTogetherAndEncryptedValuesLast() {

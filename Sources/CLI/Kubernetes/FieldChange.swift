@@ -6,6 +6,11 @@ package struct FieldChange: Equatable, Sendable {
     package let path: String
     package let old: JSONValue?
     package let new: JSONValue?
+    /// The field, or the whole list if `path` has a position in one.
+    let place: FieldPath
+
+    package var isStatus: Bool { place.starts(with: "status") }
+    package var reversed: FieldChange { FieldChange(path: path, old: new, new: old, place: place) }
 
     /// A comparison stops after this many changes.
     package static let maxCount = 2000
@@ -20,21 +25,33 @@ package struct FieldChange: Equatable, Sendable {
         let shown: JSONValue
     }
 
-    /// The parts of a value, each with what it adds to the path.
-    private typealias Children = [(step: [UInt8], side: Side)]
+    /// The name of a part of a value.
+    private struct Label: Hashable {
+        /// The addition to the path.
+        let text: [UInt8]
+        /// Nil for a position in a list.
+        var step: FieldPath.Step?
+    }
 
-    static func compare(_ old: Side?, _ new: Side?, path: [UInt8] = [], into changes: inout [FieldChange]) {
+    private typealias Children = [(label: Label, side: Side)]
+
+    static func compare(_ old: Side?, _ new: Side?, into changes: inout [FieldChange]) {
+        compare(old, new, path: [], into: &changes)
+    }
+
+    private static func compare(_ old: Side?, _ new: Side?, path: [Label], into changes: inout [FieldChange]) {
         guard let old, let new, let (before, after) = children(old, new) else {
-            let text = String(decoding: path.dropFirst(), as: UTF8.self)
-            return changes.append(FieldChange(path: text, old: old?.shown, new: new?.shown))
+            let text = String(decoding: path.flatMap { $0.text.prefix(maxNameBytes + 1) }.dropFirst(), as: UTF8.self)
+            let place = FieldPath(steps: path.prefix { $0.step != nil }.compactMap(\.step))
+            return changes.append(FieldChange(path: text, old: old?.shown, new: new?.shown, place: place))
         }
-        func visit(_ step: [UInt8], _ old: Side?, _ new: Side?) {
+        func visit(_ label: Label, _ old: Side?, _ new: Side?) {
             guard changes.count < maxCount, old?.actual != new?.actual else { return }
-            compare(old, new, path: path + step.prefix(maxNameBytes + 1), into: &changes)
+            compare(old, new, path: path + [label], into: &changes)
         }
-        var added = Dictionary(after.map { ($0.step, $0.side) }) { first, _ in first }
-        for (step, side) in before { visit(step, side, added.removeValue(forKey: step)) }
-        for (step, side) in after where added[step] != nil { visit(step, nil, side) }
+        var added = Dictionary(after.map { ($0.label, $0.side) }) { first, _ in first }
+        for (label, side) in before { visit(label, side, added.removeValue(forKey: label)) }
+        for (label, side) in after where added[label] != nil { visit(label, nil, side) }
     }
 
     /// Returns nil for values that are compared as a whole, which includes lists of strings and numbers.
@@ -50,23 +67,31 @@ package struct FieldChange: Equatable, Sendable {
 
     private static func members(of side: Side) -> Children {
         zip(side.actual.members, side.shown.members).map { actual, shown in
-            ([UInt8(ascii: ".")] + shown.name, Side(actual: actual.value, shown: shown.value))
+            (
+                Label(text: [UInt8(ascii: ".")] + shown.name, step: .member(shown.name)),
+                Side(actual: actual.value, shown: shown.value)
+            )
         }
     }
 
-    private static func elements(_ values: [JSONValue], _ labels: [String]) -> Children {
-        zip(labels, values).map { label, value in (Array("[\(label)]".utf8), Side(actual: value, shown: value)) }
+    private static func elements(_ values: [JSONValue], _ labels: [Label]) -> Children {
+        zip(labels, values).map { label, value in (label, Side(actual: value, shown: value)) }
     }
 
     /// Names the elements by a key that is unique in both lists. If there is none, or the order has changed, it uses positions.
-    private static func labels(_ before: [JSONValue], _ after: [JSONValue]) -> ([String], [String]) {
+    private static func labels(_ before: [JSONValue], _ after: [JSONValue]) -> ([Label], [Label]) {
         for key in listKeys {
-            func label(_ element: JSONValue) -> String? { element.member(key)?.scalarText.map { key + "=" + $0 } }
+            func label(_ element: JSONValue) -> Label? {
+                element.member(key)?.scalarText.map {
+                    Label(text: Array("[\(key)=\($0)]".utf8), step: .element(key: key, text: Array($0.utf8)))
+                }
+            }
             let (old, new) = (before.compactMap(label), after.compactMap(label))
             let (oldSet, newSet) = (Set(old), Set(new))
             guard oldSet.count == before.count, newSet.count == after.count else { continue }
             if old.filter({ newSet.contains($0) }) == new.filter({ oldSet.contains($0) }) { return (old, new) }
         }
-        return (before.indices.map { String($0) }, after.indices.map { String($0) })
+        func position(_ index: Int) -> Label { Label(text: Array("[\(index)]".utf8)) }
+        return (before.indices.map(position), after.indices.map(position))
     }
 }

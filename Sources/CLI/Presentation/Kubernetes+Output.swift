@@ -16,10 +16,10 @@ extension KubernetesObject {
     /// Returns the changed fields as lines that are safe for a terminal, such as `~ spec.replicas: 2 -> 5`.
     ///
     /// A line begins with `~` for a changed field, and otherwise as in a unified diff.
-    package func diff(from old: KubernetesObject) -> [String] {
+    package func diff(from old: KubernetesObject, showsStatus: Bool = true) -> [String] {
         let fields = changes(from: old)
         var output = DisplayLines()
-        for field in fields where !output.isTruncated {
+        for field in fields where !output.isTruncated && (showsStatus || !field.isStatus) {
             for line in field.lines { output.add(line) }
         }
         if fields.count == FieldChange.maxCount { output.add("… (further fields are not compared)") }
@@ -31,7 +31,7 @@ extension FieldChange {
     /// A longer list, object or text of several lines is shown below its path.
     private static let maxInlineBytes = 60
 
-    fileprivate var lines: [String] {
+    var lines: [String] {
         let mark = old == nil ? "+" : new == nil ? "-" : "~"
         let heading = "\(mark) \(SafeText.escaped(path.utf8)):"
         let values = [old, new].compactMap { $0 }.map(YAMLWriter.inline)
@@ -51,9 +51,10 @@ extension FieldChange {
 
 /// The output of `kube history`. It never has the stored bytes, which may be a Secret's.
 extension KeyChange {
-    /// The heading, and a line for each changed field.
-    package func objectText(_ options: KubernetesObject.Options) -> String {
-        ([heading] + objectDetails(options)).joined(separator: "\n    ")
+    /// The heading, the field manager, and a line for each changed field. Nil if only a status that is not shown has changed.
+    package func objectText(_ options: KubernetesObject.Options, showsStatus: Bool) -> String? {
+        guard let details = objectDetails(options, showsStatus: showsStatus) else { return nil }
+        return ([heading + (manager.map { "  by " + SafeText.escaped($0.utf8) } ?? "")] + details).joined(separator: "\n    ")
     }
 
     /// `before` and `after` are the decoded objects: null for none, and a string with the reason for one that cannot be read.
@@ -63,20 +64,23 @@ extension KeyChange {
             return KubernetesObject(state.value, modRevision: state.modified, options: options)?.tree
                 ?? JSONValue(unreadableReason)
         }
-        return headingJSON.adding(["before": json(before), "after": json(after)])
+        return headingJSON.adding(["before": json(before), "after": json(after), "manager": manager])
     }
+
+    private var manager: String? { KubernetesObject.manager(from: before?.value, to: after?.value) }
 
     private var unreadableReason: String {
         [before, after].contains { StoredValue.isEncrypted($0?.value ?? []) } ? "encrypted at rest" : "cannot be decoded"
     }
 
-    private func objectDetails(_ options: KubernetesObject.Options) -> [String] {
+    private func objectDetails(_ options: KubernetesObject.Options, showsStatus: Bool) -> [String]? {
         guard let before else { return ["created"] }
         guard let after else { return ["deleted; `kube get --at \(max(index, 1) - 1)` prints its last state"] }
         guard let old = KubernetesObject(before.value, options: options),
             let new = KubernetesObject(after.value, options: options)
         else { return [unreadableReason] }
-        let lines = new.diff(from: old)
+        let lines = new.diff(from: old, showsStatus: showsStatus)
+        if lines.isEmpty, !new.changes(from: old).isEmpty { return nil }
         return lines.isEmpty ? ["no field that is shown has changed"] : lines
     }
 }

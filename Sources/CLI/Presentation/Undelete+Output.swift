@@ -14,7 +14,7 @@ extension ObjectKey {
     /// For example `deployments web -n shop`.
     package var argumentText: String { SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8) }
 
-    fileprivate var json: JSONValue {
+    package var json: JSONValue {
         ["resource": qualifiedResource, "namespace": namespace.isEmpty ? nil : namespace, "name": name]
     }
 }
@@ -25,13 +25,26 @@ extension KeyChange {
 
 extension Collection<ObjectKey> {
     /// For example `3 objects (1 deployments, 2 secrets)`.
-    package var countsText: String {
-        let kinds = counts.map { "\($0.count) \($0.resource)" }.joined(separator: ", ")
-        return "\(count) \(count == 1 ? "object" : "objects") (\(SafeText.escaped(kinds.utf8)))"
+    package var countsText: String { "\(count) \(count == 1 ? "object" : "objects") (\(kindsText))" }
+
+    /// Names only the most frequent kinds, so that it fits a line.
+    fileprivate var kindsText: String {
+        let all = counts
+        let shown = all.count <= 4 ? all : Array(all.sorted { $0.count > $1.count }.prefix(3))
+        let rest = shown.reduce(count) { $0 - $1.count }
+        let parts = shown.map { "\($0.count) \($0.resource)" } + (rest == 0 ? [] : ["\(rest) others"])
+        return SafeText.escaped(parts.joined(separator: ", ").utf8)
     }
 }
 
 extension [Deletion] {
+    /// A line that counts these routine deletions, if there are any. It names the last Pod or Job that no controller replaces.
+    package var routineLines: [String] {
+        let example = last { $0.root.node.owners.isEmpty && ["pods", "jobs"].contains($0.root.key.qualifiedResource) }
+        let advice = example.map { " If you need one, such as \($0.root.key.argumentText), undelete it by name." } ?? ""
+        return isEmpty ? [] : ["Left out as routine: \(keys.countsText)." + advice]
+    }
+
     /// Indented lines for the largest deletions that are not undone.
     package var lines: [String] {
         func weight(_ deletion: Deletion) -> Int { deletion.root.returnedAt == nil ? deletion.keys.count : 0 }
@@ -60,9 +73,10 @@ extension Deletion {
     private var counts: [(resource: String, count: Int)] { keys.subtracting([root.key]).counts }
 
     package var text: String {
-        let parts = counts.map { "\($0.count) \($0.resource)" } + (orphans.isEmpty ? [] : ["\(orphans.count) orphaned"])
+        let taken = keys.subtracting([root.key])
+        let parts = (taken.isEmpty ? [] : [taken.kindsText]) + (orphans.isEmpty ? [] : ["\(orphans.count) orphaned"])
         return "\(root.change.timeText)  index \(root.change.index)  \(state)  \(root.node.key.argumentText)"
-            + (parts.isEmpty ? "" : "  with " + SafeText.escaped(parts.joined(separator: ", ").utf8))
+            + (parts.isEmpty ? "" : "  with " + parts.joined(separator: ", "))
     }
 
     package var json: JSONValue {
@@ -76,7 +90,7 @@ extension Deletion {
 extension UndeletePlan.Item {
     private var status: String {
         switch verdict {
-        case .restore, .stopping: "restore"
+        case .restore, .stopping, .awaitsCleanup: "restore"
         case .rescue: "rescue"
         case .adopt: "adopt"
         case .present: "present"
@@ -109,7 +123,8 @@ extension UndeletePlan.Item {
         case .needsOwner(let owner): "its owner \(owner) is gone, so Kubernetes would delete it again"
         case .namespaceReplaced: "its namespace was created again, perhaps for someone else; --force restores it there"
         case .stopping: "once its kubelet has stopped it, which cannot be cancelled"
-        case .needsNode(let node): "its node \(node.name) is gone; apply `kube get` without the nodeName"
+        case .awaitsCleanup: "in about a minute, once the kubelet has removed the old containers"
+        case .needsNode(let node): "its node \(node.name) is gone; undelete that, or apply `kube get` without the nodeName"
         case .needsClaim(let claim):
             "Kubernetes would delete its storage; first undelete \(claim.argumentText), or apply `kube get` with the policy Retain"
         case .addressTaken(let address, let holder):
@@ -125,6 +140,19 @@ extension UndeletePlan.Item {
 
     package func json(caveat: String?) -> JSONValue {
         key.json.adding(["uid": node.metadata?.uid, "status": status, "reason": reason, "warning": caveat])
+    }
+}
+
+extension [UndeletePlan.Item] {
+    /// The writes come first. Warnings and conflicts come last, where a long list does not hide them.
+    package func lines(caveats: [ObjectKey: String] = [:]) -> [String] {
+        func lines(_ isIncluded: (Element) -> Bool) -> [String] { filter(isIncluded).map { $0.text(caveat: caveats[$0.key]) } }
+        let regenerated = filter { $0.verdict == .regenerated }.map(\.key)
+        var all = lines { $0.verdict.isPending && caveats[$0.key] == nil }
+        if !regenerated.isEmpty { all.append("skip      \(regenerated.kindsText), which Kubernetes makes again") }
+        all += lines { !$0.isMissing && ![.present, .regenerated].contains($0.verdict) }
+        all += lines { $0.verdict.isPending && caveats[$0.key] != nil }
+        return all + lines { $0.isMissing && !$0.verdict.isPending }
     }
 }
 

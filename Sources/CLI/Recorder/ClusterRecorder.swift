@@ -1,3 +1,4 @@
+import EtcdClient
 import EtcdProto
 import GRPCTransport
 import Glibc
@@ -96,7 +97,7 @@ package final class ClusterRecorder {
     }
 
     private func handle(_ error: any Error, of endpoint: HTTPURL) throws {
-        var text = "\(endpoint.hostHeader): \(error)"
+        var text = "\(endpoint.hostHeader): \(endpoint.explain(error))"
         switch error {
         case is CancellationError: return
         case RecorderError.contradicted(_, let kept):

@@ -153,7 +153,8 @@ private final class UndeleteRehearsal {
             "orphan -n apps  with 1 orphaned",
         ]
         for line in lines { #expect(listed.contains(line + "\n"), "\(listed)") }
-        #expect(listed.contains("terminating  namespaces held  with") && listed.contains("1 ipaddresses"), "\(listed)")
+        #expect(listed.contains("terminating  namespaces held  with"), "\(listed)")
+        #expect(try kube("deleted --since 1h -n held -w json").contains(#""ipaddresses":1"#))
 
         try kube("undelete crd databases.example.com --yes --wait 1s")
         #expect(try count("namespaces/shop") + count("deployments/apps/") == 0)

@@ -128,7 +128,7 @@ struct UndeleteTests {
             let words = match.1.split(separator: " ").map { String($0.filter { $0 != "'" }) }
             let output = try kube(words + ["--yes", "--wait", "0s"], store)
             #expect(
-                output.hasPrefix("Preview: ") && output.contains("kubectl delete") && output.contains("secrets other"),
+                output.hasPrefix("Preview: ") && !output.contains("kubectl delete") && output.contains("secrets other"),
                 "\(output)")
         }
         #expect(try store.values() == keys)
@@ -155,6 +155,20 @@ struct UndeleteTests {
         #expect(try kube(words, store, status: 1).contains("statefulsets db -n shop has 0 of 1 Pods"))
         try store.put(["/k8s/pods/shop/db-0": object("pod", #","ownerReferences":[{"kind":"StatefulSet","name":"db"}]"#)])
         try kube(words, store)
+    }
+
+    @Test func podWhoseVolumeIsGoneIsNotAwaited() throws {
+        let (store, set, claim) = (try RevertFixture(), "/k8s/statefulsets/shop/db", "/k8s/persistentvolumeclaims/shop/data")
+        try store.put([
+            namespace: object("shop"), set: object("db", #"},"status":{"replicas":1,"readyReplicas":1"#),
+            claim: object("data", #"},"spec":{"volumeName":"gone""#),
+        ])
+        for key in [set, claim] { try store.delete(key) }
+        let mount = #"},"spec":{"volumes":[{"persistentVolumeClaim":{"claimName":"data"}}]"#
+        try store.put(["/k8s/pods/shop/db-0": object("pod", #","ownerReferences":[{"kind":"StatefulSet","name":"db"}]"# + mount)])
+        let output = try kube(["undelete", "--since", "1h", "--until", "now", "--yes", "--wait", "0s"], store, status: 1)
+        #expect(output.contains("db -n shop cannot start") && output.contains("delete the Lost claim"), "\(output)")
+        #expect(!output.contains("Waiting for"), "\(output)")
     }
 
     @Test func successorThatTheSourceMissedKeepsTheOlderObjectDeleted() throws {

@@ -1,4 +1,5 @@
 import ArgumentParser
+import EtcdClient
 import FoundationEssentials
 import HTTPTransport
 import NIOPosix
@@ -86,7 +87,7 @@ struct ConnectionOptions: ParsableArguments {
         } catch {
             incoming.abandon()
             if let error = error as? StorageError { throw error }
-            throw StorageError.failed("\(url.hostHeader): \(error)")
+            throw StorageError.failed("\(url.hostHeader): \(url.explain(error))")
         }
     }
 

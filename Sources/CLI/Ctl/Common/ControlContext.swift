@@ -11,6 +11,7 @@ struct ControlContext: Sendable {
     var isAPIExplicit = true
     let console: Console
     var http: HTTPClient
+    var kubeadm = KubeadmCertificates()
     /// After this is called, Ctrl-C exits with status 0.
     let exitOnInterrupt: @Sendable () -> Void
     /// Waits for SIGINT or SIGTERM. After this is called, those signals no longer terminate the process.

@@ -51,7 +51,7 @@ struct InspectClient: Sendable {
                 connect: v3.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
             let response: HTTPClientResponse
             do { response = try await v3.http.response(to: message, maxBodyBytes: Self.maxBodyBytes) } catch {
-                throw Inspect.Failure(.unavailable, "\(endpoint.text): \(error)")
+                throw Inspect.Failure(.unavailable, endpoint.explain(error))
             }
             if response.status == 200, let result: Response = Inspect.decode(response.body) { return result }
             var failure = Inspect.decode(response.body) ?? Self.failure(response, path: path)

@@ -46,11 +46,11 @@ enum DeletedCommand {
                 && burst.deletions.contains { $0.removals.contains { $0.change.index > reader.selection.after } }
         }
         if let cut { console.errorLine("A burst began before --since. To see all of it, give --since \(cut.arguments[1]).") }
-        console.errorLine(reader.coverage)
+        for line in reader.selection.routine(in: deletions).routineLines + [reader.coverage] { console.errorLine(line) }
     }
 
     /// For another store or prefix, "no deletions" would read as "nothing was lost".
-    private static func requireKubernetes(in reader: DeletionReader) async throws {
+    static func requireKubernetes(in reader: DeletionReader) async throws {
         let namespaces = KeySelection(.v3, prefix: ObjectKey(resource: "namespaces", name: "").bytes(prefix: reader.prefix))
         var page = reader.files.flatMap { try? $0.page(of: namespaces, at: $0.now.index, limit: 1) }
         if let live = reader.history as? HistoryClient {

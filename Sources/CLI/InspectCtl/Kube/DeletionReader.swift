@@ -5,7 +5,7 @@ import MVCC
 import OperatorText
 import Presentation
 
-/// Reads the deletions that the flags of `kube deleted` or `kube undelete` select, and knows what the history lacks.
+/// Reads the deletions or edits that the flags of a `kube` command select, and knows what the history lacks.
 final class DeletionReader {
     /// The changes after `start` and up to the revision `end` are not in the history.
     typealias Gap = (start: HistoryPosition, end: Int64)
@@ -63,6 +63,27 @@ final class DeletionReader {
             start = await contextStart(before: start)
         }
         try await visit(log.lastingKeys(for: selection), after: start) { log.add($0) }
+    }
+
+    /// Resolves `--since` and `--until`, and reads the edits between them.
+    func readEdits() async throws -> EditLog {
+        guard files?.isBackup != true else {
+            throw CommandError(v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
+        }
+        defer { history.pause() }
+        windows = await history.allWindows()
+        try await resolveMoments()
+        var keys = log.lastingKeys(for: selection)
+        if let object = selection.object {
+            let releases = ObjectKey(resource: "secrets", namespace: object.namespace, name: "sh.helm.release.v1.")
+            let autoscalers = ObjectKey(resource: "horizontalpodautoscalers", namespace: object.namespace, name: "")
+            let related = [releases] + (object.resource == autoscalers.resource ? [] : [autoscalers])
+            keys = [KeySelection(.v3, KeyRange(object.bytes(prefix: prefix)))]
+            keys += related.map { KeySelection(.v3, prefix: $0.bytes(prefix: prefix)) }
+        }
+        var edits = EditLog(prefix: prefix, selection: selection)
+        try await visit(keys, after: selection.after, upTo: selection.upTo) { edits.add($0) }
+        return edits
     }
 
     private func resolveMoments() async throws {
@@ -172,21 +193,25 @@ final class DeletionReader {
         if !isStartRetained { sentences.append("The history does not reach back to --since.") }
         if let files {
             sentences.append(
-                files.isRunning ? "Later deletions are not recorded yet." : "It ends there, so later deletions are unknown.")
+                files.isRunning ? "Later changes are not recorded yet." : "It ends there, so later changes are unknown.")
         }
         if history.isFiltered { sentences.append("Objects that you may not read are left out.") }
         return sentences.joined(separator: " ")
     }
 
-    /// Returns `etclitectl kube undelete` with these arguments, and with the flags that lead to the same history.
     func undeleteCommand(_ arguments: [String], keepingFilters: Bool = true) -> String {
+        command("undelete", arguments, keepingFilters: keepingFilters)
+    }
+
+    /// Returns a command of `etclitectl kube` with these arguments, and with the flags that lead to the same history.
+    func command(_ verb: String, _ arguments: [String], keepingFilters: Bool = true) -> String {
         let flags = invocation.flags
         let filters = keepingFilters && selection.object == nil ? ["namespace", "selector"] : []
-        var words = ["etclitectl", "kube", "undelete"] + arguments
+        var words = ["etclitectl", "kube", verb] + arguments
         for name in filters + ["source", "timeline", "etcd-prefix", "cacert", "cert", "key"] where flags.given.contains(name) {
             words += ["--" + name, flags.string(name)]
         }
         if flags.given.contains("endpoints") { words += ["--endpoints", flags.list("endpoints").joined(separator: ",")] }
-        return SafeText.escaped(words.map(SafeText.shellQuoted).joined(separator: " ").utf8)
+        return words.commandText
     }
 }

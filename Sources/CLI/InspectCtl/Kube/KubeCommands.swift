@@ -12,12 +12,17 @@ enum KubeCommands {
     static let selectorFlag = Flag("selector", "l", kind: .string(), usage: "only the objects with these labels, such as app=web")
 
     static let command = Command(
-        name: "kube", usage: "Shows the past of Kubernetes objects, and brings deleted ones back", argumentsUsage: "<subcommand>",
+        name: "kube", usage: "Shows the past of Kubernetes objects, and undoes deletions and changes",
+        argumentsUsage: "<subcommand>",
         flags: [
             Flag("namespace", "n", kind: .string(), usage: "the namespace of the objects"),
             prefixFlag,
         ] + V3.Invocation.sourceFlags,
-        action: .group([DeletedCommand.command, UndeleteCommand.command, ObjectCommands.get, ObjectCommands.history]))
+        usesKubeadm: true,
+        action: .group([
+            DeletedCommand.command, UndeleteCommand.command, ChangedCommand.command, KubeRevertCommand.command,
+            ObjectCommands.get, ObjectCommands.history,
+        ]))
 }
 
 extension V3.Invocation {

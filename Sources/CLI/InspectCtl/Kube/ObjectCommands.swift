@@ -37,6 +37,7 @@ enum ObjectCommands {
         flags: [
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "show the changes up to <when>"),
+            Flag("show-status", kind: .bool, usage: "show the changes of the status, which -w json always has"),
         ] + displayFlags, action: .v3(printHistory))
 
     private static func options(_ flags: ParsedFlags) -> KubernetesObject.Options {
@@ -138,13 +139,18 @@ enum ObjectCommands {
         if start > end, !isExact { throw HistoryError.notRetained(await history.allWindows()) }
         guard start <= end else { throw CommandError(v3: "--since is later than --until; exchange them") }
         let (windows, selection) = (await history.allWindows(), KeySelection(.v3, KeyRange(key)))
-        var count = 0
+        let showsStatus = invocation.flags.bool("show-status")
+        var (count, hiddenCount) = (0, 0)
         for window in windows where window.end.index > start && window.start.index < end {
             try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index))
             { change in
-                console.line(isJSON ? change.objectJSON(options).line : change.objectText(options))
+                let text = isJSON ? change.objectJSON(options).line : change.objectText(options, showsStatus: showsStatus)
+                if let text { console.line(text) } else { hiddenCount += 1 }
                 count += 1
             }
+        }
+        if hiddenCount > 0 {
+            console.errorLine("\(hiddenCount) of \(count) writes changed only the status. To see them, add --show-status.")
         }
         if since != nil, isExact {
             try await history.require(after: start, upTo: end)

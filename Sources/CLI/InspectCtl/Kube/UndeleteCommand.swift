@@ -113,6 +113,7 @@ final class UndeleteCommand {
             throw CommandError(v3: "events and leases are not undeleted; use `etclitectl revert`")
         }
         guard let found = try await reader.accident() else {
+            for line in reader.selection.routine(in: reader.log.deletions()).routineLines { console.errorLine(line) }
             throw CommandError(
                 v3:
                     "no deletion \(object.map { "of " + $0.argumentText } ?? "that matches") begins in the history. \(reader.coverage)\n"
@@ -131,7 +132,7 @@ final class UndeleteCommand {
         if !isJSON || !(flags.bool("yes") || flags.bool("dry-run")) {
             say(report.heading + report.objects())
         } else {
-            say([reader.coverage])
+            say([reader.coverage] + accident.routine.routineLines)
         }
         say(report.warnings + gapWarnings + report.doubts(at: revision).map { "Warning: " + $0 })
         caveats = report.caveats
@@ -145,24 +146,21 @@ final class UndeleteCommand {
         // Even without writes, because an interrupted run may have made them a moment ago.
         if !offered.isEmpty || run.plan.missing.isEmpty { try await writeAndCheck() }
 
-        say(
-            run.plan.items.filter { offered.contains($0.key) && !$0.isMissing && $0.verdict != .present }.map {
-                $0.text(caveat: nil)
-            })
+        say(run.plan.items.filter { offered.contains($0.key) && !$0.isMissing }.lines())
         if !accident.neighbours.keys.isSubset(of: neighbours) { say(report.neighbours) }
-        say(report.takeBack)
         let failures = report.failures
         if let saved, !run.plan.missing.isEmpty || !saved.remove() {
             console.errorLine("The old values stay in \(saved.path). Remove it when you are done.")
         } else {
             saved = nil
         }
-        guard failures.isEmpty else {
-            throw CommandError(v3: failures.joined(separator: "\n") + " " + commandLine(for: accident.deletions))
-        }
         // A source that grows must have seen all that preceded the writes.
         let firstWrite = reader.files?.isDirectory == false ? nil : run.revisions.first
         let doubts = report.doubts(at: firstWrite.map { $0 - 1 } ?? revision)
+        guard failures.isEmpty else {
+            say(doubts.map { "Warning: " + $0 })
+            throw CommandError(v3: failures.joined(separator: "\n") + " " + commandLine(for: accident.deletions))
+        }
         guard doubts.isEmpty else {
             throw CommandError(v3: (["\(run.plan.summary), but that may not be all:"] + doubts).joined(separator: "\n"))
         }
@@ -240,7 +238,7 @@ final class UndeleteCommand {
         var now: Duration { .now - start }
         var schedule = UndeleteSchedule(wait: wait)
         if accident.deletions.areRecent { schedule.noteDeletion(at: now) }
-        var (writeCount, lastWaiting) = (0, [ObjectKey]())
+        var (writeCount, announced) = (0, Set<ObjectKey>())
         while true {
             if try await run.stopAccident() { schedule.noteRescue(at: now) }
             // Once the deletions have paused, one elsewhere is more likely deliberate than a part of the accident.
@@ -263,14 +261,17 @@ final class UndeleteCommand {
                 if run.plan.missing.contains(where: { $0.verdict == .deletedAgain && run.state.written.contains($0.key) }) {
                     return
                 }
-                let shortfalls = run.shortfalls.filter { !$0.hasFailed }
-                let pending = run.plan.items.filter { $0.verdict == .stopping }.map(\.key) + run.repairs.map(\.key)
-                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(pending.count, +), at: now), !isFollowing {
+                let shortfalls = run.shortfalls.filter { !$0.hasFailed && !$0.lacksVolume }
+                let delayed = run.plan.items.filter { $0.verdict == .awaitsCleanup }.map(\.key)
+                let pending = delayed + run.plan.items.filter { $0.verdict == .stopping }.map(\.key) + run.repairs.map(\.key)
+                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(pending.count, +), at: now), !isFollowing,
+                    delayed.isEmpty
+                {
                     return
                 }
-                let waiting = shortfalls.map(\.key) + pending
-                if !waiting.isEmpty, waiting != lastWaiting { say(["Waiting for the Pods of \(waiting.countsText)."]) }
-                lastWaiting = waiting
+                let waiting = Set(shortfalls.map(\.key) + pending)
+                if !waiting.isSubset(of: announced) { say(["Waiting for the Pods of \(waiting.countsText)."]) }
+                announced.formUnion(waiting)
             }
             try await Task.sleep(for: .seconds(1))
         }

@@ -1,6 +1,5 @@
 import FoundationEssentials
 import Kubernetes
-import OperatorText
 import Presentation
 import Recovery
 
@@ -22,17 +21,11 @@ struct UndeleteReport {
     }
 
     var heading: [String] {
-        ["Preview: \(plan.summary), of \(plan.items.map(\.key).countsText)."] + accident.deletions.lines + [reader.coverage]
+        ["Preview: \(plan.summary)."] + accident.deletions.lines + [reader.coverage] + accident.routine.routineLines
     }
 
-    /// Warnings and conflicts come last, where a long list does not hide them.
     func objects(except shown: Set<ObjectKey> = []) -> [String] {
-        let caveats = caveats
-        func rank(_ item: UndeletePlan.Item) -> Int {
-            !item.isMissing ? 0 : !item.verdict.isPending ? 3 : caveats[item.key] == nil ? 1 : 2
-        }
-        let items = plan.order.positions.map { plan.items[$0] }.filter { $0.verdict != .present && !shown.contains($0.key) }
-        return items.sorted { rank($0) < rank($1) }.map { $0.text(caveat: caveats[$0.key]) }
+        plan.order.positions.map { plan.items[$0] }.filter { !shown.contains($0.key) }.lines(caveats: caveats)
     }
 
     var warnings: [String] {
@@ -48,9 +41,7 @@ struct UndeleteReport {
     var neighbours: [String] {
         guard !accident.neighbours.isEmpty else { return [] }
         let command = reader.undeleteCommand((accident.deletions + accident.neighbours).arguments, keepingFilters: false)
-        return [
-            "Warning: \(accident.neighbours.count) other deletions of about that time are not undone, with \(accident.neighbours.keys.countsText):"
-        ]
+        return ["Warning: this leaves out \(accident.neighbours.keys.countsText), deleted at about the same time:"]
             + accident.neighbours.lines + ["  To undo them too: " + command]
     }
 
@@ -78,8 +69,14 @@ struct UndeleteReport {
                         + "For the rest, give a --source that has that time, or a backup from before it.")
             }
         }
+        doubts += run.shortfalls.filter(\.lacksVolume).map { "\($0.key.argumentText) cannot start without its volume." }
         doubts += plan.lostClaims(in: run.state).map {
-            "\($0.argumentText) has lost its volume. Restore its data from a backup of the storage."
+            "\($0.argumentText) has lost its volume. Restore that from a backup of the storage. "
+                + "Or, to start empty, delete the Lost claim with kubectl and create it again; a StatefulSet creates its own."
+        }
+        doubts += run.workloads.interruptedJobs(of: plan, in: run.state).map {
+            "\($0.argumentText) counts a Pod as succeeded that the accident told to stop, so its work may be incomplete. "
+                + "Check its results, and create the Job again if so."
         }
         doubts += accident.doubtfulReleases.map {
             "\($0.argumentText) is encrypted, and Helm may take it for uninstalled. If `helm history` says so, run `helm rollback` to that revision."
@@ -98,24 +95,9 @@ struct UndeleteReport {
         return doubts
     }
 
-    /// Going through kube-apiserver lets the controllers clean up what they have made since.
-    var takeBack: [String] {
-        let groups = Dictionary(grouping: plan.tops(of: run.state.written)) {
-            ($0.key.namespace.isEmpty ? [] : ["-n", $0.key.namespace]) + ($0.orphans ? ["--cascade=orphan"] : [])
-        }
-        let commands = groups.map { flags, tops in
-            let words =
-                ["kubectl", "delete"] + flags + tops.map { ($0.key.isCRD ? "crd" : $0.key.qualifiedResource) + "/" + $0.key.name }
-            return "  " + SafeText.escaped(words.map(SafeText.shellQuoted).joined(separator: " ").utf8)
-        }
-        return commands.isEmpty
-            ? []
-            : ["To take this undelete back, delete these again, with all that they contain and own by then:"] + commands.sorted()
-    }
-
     /// Empty if all objects are back, and all workloads run. The last line awaits a command.
     var failures: [String] {
-        let (missing, shortfalls) = (plan.missing, run.shortfalls)
+        let (missing, shortfalls) = (plan.missing, run.shortfalls.filter { !$0.lacksVolume })
         var lines = missing.map { $0.text(caveat: nil) }
         if !missing.isEmpty {
             lines.insert("\(missing.count) of \(plan.items.count) objects are not back, or did not stay:", at: 0)

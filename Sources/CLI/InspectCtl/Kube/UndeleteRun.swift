@@ -10,7 +10,7 @@ import StorageFiles
 final class UndeleteRun {
     /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, which does not show in the store.
     private static let definitionPause = Duration.seconds(5)
-    /// For the garbage collector to notice the restored objects.
+    /// For the garbage collector and the Deployment controller to notice the restored objects.
     private static let wavePause = Duration.seconds(3)
     /// Once the Job controller has ended a Job, it ignores that Job until it has read the end back, a second or more later.
     private static let resetPause = Duration.seconds(5)
@@ -110,9 +110,10 @@ final class UndeleteRun {
         // Pods that the user may not read count as missing.
         do { try await list(workloads.directoriesToRead) } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {}
         try await list(plan.rivalPrefixes { found[$0] == nil })
-        state.update(found)
+        let now = Int64(Date().timeIntervalSince1970 * 1e9)
+        state.update(found, at: now)
         found.merge(try await states(of: Array(state.keysToRead(for: plan).subtracting(keys)))) { $1 }
-        state.update(found)
+        state.update(found, at: now)
         plan.compare(with: state)
     }
 
@@ -142,8 +143,9 @@ final class UndeleteRun {
         let releases = plan.items.filter {
             $0.key.isHelmRelease && ($0.verdict == .rescue || $0.verdict == .present && state.provisional.contains($0.key))
         }
+        var pause = Duration.zero
         for wave in 0...(waves.max() ?? 0) {
-            var pause = wave == 0 ? .zero : Self.wavePause
+            if wave > 0 { pause = max(pause, Self.wavePause) }
             for stage in plan.order.stages {
                 let written = try await write(stage, after: pause) { waves[$0] == wave && !plan.items[$0].awaitsOwners }
                 if !written.isEmpty { pause = written.contains(where: \.isCRD) ? Self.definitionPause : .zero }

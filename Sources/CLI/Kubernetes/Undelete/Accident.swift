@@ -58,6 +58,8 @@ package struct Accident {
     package let deletions: [Deletion]
     /// The deletions of about the same time that are not selected, as far as their objects are still gone.
     package let neighbours: [Deletion]
+    /// The deletions that are left out as routine turnover.
+    package let routine: [Deletion]
     /// The removals of other objects that had the name of a selected one.
     package let namesakes: [Removal]
     /// Unreadable objects that are not selected, but may have been affected.
@@ -91,12 +93,17 @@ package struct Accident {
         let held = members.values.map(\.removal).filter { $0.key.isNamespace && $0.removedAt == nil }
         heldNamespaces = Dictionary(held.map { ($0.key.name, $0.change) }) { first, _ in first }
 
+        func isStillGone(_ removal: Removal) -> Bool { removal.returnedAt == nil && log.laterLives[removal.key]?.isAlive != true }
+        routine = selection.routine(in: all)
         neighbours = DeletionSelection().bursts(in: all)
             .filter { $0.last.age(at: first.time) <= Self.maxLookBack && last.age(at: $0.first.time) <= Self.maxLookBack }
-            .flatMap(\.deletions).filter { members[$0.root.key] != nil || log.laterLives[$0.root.key]?.isAlive != true }
-            .compactMap { $0.filter { members[$0.key] == nil && !$0.node.isDerived && log.laterLives[$0.key]?.isAlive != true } }
+            .flatMap(\.deletions).filter { members[$0.root.key] != nil || isStillGone($0.root) }
+            .compactMap { $0.filter { members[$0.key] == nil && !$0.node.isDerived && isStillGone($0) } }
         namesakes = members.values.filter { !$0.removal.isDisposable && !$0.removal.key.isNamespaceDefault }.flatMap { member in
             log.removals(of: member.removal.key).filter { $0.change.before?.created != member.removal.change.before?.created }
+                .filter {
+                    $0.returnedAt == nil || $0.node.metadata == nil || $0.node.metadata?.uid != member.removal.node.metadata?.uid
+                }
         }.sorted { $0.change.index < $1.change.index }
         let unreadable = log.unreadable.filter {
             members[$0.key] == nil

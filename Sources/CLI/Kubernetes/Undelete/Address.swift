@@ -6,7 +6,6 @@ struct Address: Hashable, Sendable {
         case clusterIP = "cluster IP"
         case nodePort = "node port"
         case loadBalancerIP = "load balancer IP"
-        case podIP = "IP"
         case podRange = "Pod range"
         case disk
 
@@ -36,8 +35,6 @@ struct Address: Hashable, Sendable {
         case "ipaddresses": return [Address(pool: .clusterIP, text: key.name)]
         case "nodes": return list(.podRange, dualStack("podCIDR"))
         case "persistentvolumes": return list(.disk, [tree.member("spec", "csi", "volumeHandle")])
-        case "pods" where tree.member("spec", "hostNetwork") != .bool(true) && !RunState(key, tree).isFinished:
-            return list(.podIP, [tree.member("status", "podIP")] + column("ip", of: tree.member("status", "podIPs")))
         default: return []
         }
     }

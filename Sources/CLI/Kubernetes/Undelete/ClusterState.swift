@@ -13,14 +13,20 @@ package struct ClusterState {
     package private(set) var objects: [ObjectKey: StoredObject] = [:]
     /// By resource, the formats in use, each with the revision of its last write.
     private(set) var formats: [String: [StorageFormat: Int64]] = [:]
+    /// The time of the last `update`, in nanoseconds since 1970.
+    private(set) var time = Int64.max
+    /// When each terminating object was last there. The history may lag behind that.
+    private(set) var lastSeen: [ObjectKey: Int64] = [:]
     /// The plural names of custom resources, by `GROUP/KIND`.
     private var plurals: [String: String] = [:]
 
     package init() {}
 
-    package mutating func update(_ states: [ObjectKey: KeyState]) {
+    package mutating func update(_ states: [ObjectKey: KeyState], at time: Int64 = .max) {
         objects = objects.filter { states[$0.key]?.modified == $0.value.state.modified }
         for (key, state) in states where objects[key] == nil { objects[key] = StoredObject(key, state) }
+        for (key, object) in objects where object.node.isTerminating { lastSeen[key] = time }
+        self.time = time
     }
 
     /// Call it for the CRDs of `UndeletePlan.outsideOwners`, before `keysToRead`.

@@ -13,8 +13,12 @@ package struct Removal: Sendable {
     let hasTTL: Bool
     /// Whether it was a Pod or a Job that had not finished.
     let wasRunning: Bool
+    /// The Node whose deletion took this Pod along. Nil for a Pod with an owner, which replaces it elsewhere.
+    let host: ObjectKey?
     /// The log index at which the object left the store; nil if a finalizer holds it, or held it until it was rescued.
     package internal(set) var removedAt: UInt64?
+    /// The time of that, if it came after `change`.
+    var removalTime: Int64?
     /// The log index at which the same object was back.
     package internal(set) var returnedAt: UInt64?
 

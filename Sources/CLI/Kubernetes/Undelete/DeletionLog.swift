@@ -73,9 +73,11 @@ package struct DeletionLog {
                     isDisposable: old.isDisposable(tree),
                     hasTTL: key.resource == "jobs" && tree.member("spec", "ttlSecondsAfterFinished") != nil,
                     wasRunning: ["pods", "jobs"].contains(key.qualifiedResource) && !RunState(key, tree).isFinished,
+                    host: old.owners.isEmpty ? new?.lostHost : nil,
                     removedAt: isGone ? change.index : nil))
         } else if isGone, let pending {
             removals[pending].removedAt = change.index
+            removals[pending].removalTime = change.time
         } else if isAlive, old?.isTerminating != false {
             guard let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new?.metadata?.uid }) else { return }
             removals[own].returnedAt = change.index
@@ -155,6 +157,7 @@ package struct DeletionLog {
             if let service = node.service.flatMap({ index[$0] }), removal.change.objectExisted(before: ordered[service].change) {
                 parents.append(service)
             }
+            if let host = removal.host.flatMap({ index[$0] }) { parents.append(host) }
             var causes = parents.compactMap { cause($0, of: node.key, removal.change) }
             let owners = node.owners.compactMap { index.position(of: $0, from: node.key) }.compactMap {
                 cause($0, of: node.key, removal.change)

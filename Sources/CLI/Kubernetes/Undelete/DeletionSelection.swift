@@ -30,7 +30,7 @@ package struct DeletionSelection: Sendable {
             return !root.isDisposable && root.change.index > after && (isFollowed || root.change.index <= upTo)
         }
         if !namespace.isEmpty || labels != nil {
-            let keys = selectedKeys(among: selected.flatMap { $0.removals.map(\.node) })
+            let keys = selectedKeys(among: selected.flatMap(\.removals))
             selected = selected.compactMap { $0.filter { keys.contains($0.key) } }
         }
         return Burst.group(selected).filter { burst in
@@ -42,19 +42,30 @@ package struct DeletionSelection: Sendable {
         }
     }
 
+    /// The deletions of the selected time and objects that `bursts` leaves out as routine turnover.
+    package func routine(in deletions: [Deletion]) -> [Deletion] {
+        guard object == nil else { return [] }
+        return deletions.filter { deletion in
+            let root = deletion.root
+            return root.isDisposable && root.returnedAt == nil && root.change.index > after && root.change.index <= upTo
+                && matches(root.node)
+        }
+    }
+
     private func lastDeletion(of object: ObjectKey, in deletions: [Deletion]) -> Deletion? {
         let candidates = deletions.filter { $0.keys.contains(object) }.compactMap { deletion in
             deletion.removals.last { $0.key == object && $0.change.index > after && $0.change.index <= upTo }
                 .map { (deletion: deletion, index: $0.change.index) }
         }
         guard let (deletion, index) = candidates.max(by: { $0.index < $1.index }) else { return nil }
-        let keys = Kinship(deletion.removals.map(\.node)).descendants(of: [object])
+        let keys = Kinship(deletion.removals).descendants(of: [object])
         return deletion.filter { $0.change.index >= index && keys.contains($0.key) }
     }
 
     /// The matching objects and their Helm releases, all that they took along, and the owners and containers without which those cannot stay.
-    private func selectedKeys(among nodes: [ObjectNode]) -> Set<ObjectKey> {
-        let kinship = Kinship(nodes)
+    private func selectedKeys(among removals: [Removal]) -> Set<ObjectKey> {
+        let nodes = removals.map(\.node)
+        let kinship = Kinship(removals)
         let releases = Set(nodes.filter(matches).compactMap(\.helmRelease))
         let matching = nodes.filter { matches($0) || releases.contains($0.key.helmVersion?.release.qualifiedName ?? "") }
         let taken = kinship.descendants(of: matching.map(\.key))
@@ -62,7 +73,7 @@ package struct DeletionSelection: Sendable {
         return keys.union(nodes.map(\.key).filter { $0.isNamespaceDefault && $0.containers.allSatisfy(keys.contains) })
     }
 
-    private func matches(_ node: ObjectNode) -> Bool {
+    func matches(_ node: ObjectNode) -> Bool {
         let own = node.key.home
         let home = own.isEmpty ? node.metadata?.annotations["meta.helm.sh/release-namespace"] : own
         guard namespace.isEmpty || home == namespace else { return false }
@@ -76,7 +87,10 @@ private struct Kinship {
     private var children: [ObjectKey: [ObjectKey]] = [:]
     private var parents: [ObjectKey: [ObjectKey]] = [:]
 
-    init(_ nodes: [ObjectNode]) {
+    init(_ removals: [Removal]) {
+        // A Node brings its Pods back, but not the reverse: its machine may have been removed on purpose.
+        for removal in removals { if let host = removal.host { children[host, default: []].append(removal.key) } }
+        let nodes = removals.map(\.node)
         let index = ObjectIndex(nodes)
         for node in nodes {
             for parent in index.owners(of: node) + index.containers(of: node) {

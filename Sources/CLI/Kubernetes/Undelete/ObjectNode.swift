@@ -7,9 +7,12 @@ package struct ObjectNode: Equatable, Sendable {
     package let metadata: ObjectMetadata?
     /// The Service of an Endpoints or IPAddress object. kube-apiserver deletes them together, without an owner reference.
     package let service: ObjectKey?
+    /// The Node of a Pod that Kubernetes has marked as failed because that Node is gone. The Pod's deletion follows.
+    let lostHost: ObjectKey?
 
     package init(_ key: ObjectKey, value: [UInt8]) {
         (self.key, metadata) = (key, ObjectMetadata(value))
+        lostHost = key.qualifiedResource == "pods" ? Self.lostHost(ofPod: value) : nil
         if key.qualifiedResource == "endpoints" {
             service = ObjectKey(resource: "services", namespace: key.namespace, name: key.name)
         } else if key.qualifiedResource == "ipaddresses", let parent = KubernetesObject(value)?.tree.member("spec", "parentRef"),
@@ -19,6 +22,19 @@ package struct ObjectNode: Equatable, Sendable {
         } else {
             service = nil
         }
+    }
+
+    private static func lostHost(ofPod value: [UInt8]) -> ObjectKey? {
+        // Most changes are those of Pods, so only the failed ones are decoded.
+        if case .protobuf(_, _, let body) = StoredValue(value),
+            ProtobufMessage(body)?.message(StoredValueEdit.status)?.text(StoredValueEdit.phase) != "Failed"
+        {
+            return nil
+        }
+        guard let tree = ObjectDecoder.decode(value), let conditions = tree.member("status", "conditions")?.elements,
+            conditions.contains(where: { $0.member("reason")?.scalarText == "DeletionByPodGC" })
+        else { return nil }
+        return tree.member("spec", "nodeName")?.scalarText.map { ObjectKey(resource: "nodes", name: $0) }
     }
 
     /// Includes the ServiceAccount of a token Secret, which an annotation names.
@@ -31,7 +47,8 @@ package struct ObjectNode: Equatable, Sendable {
     }
     /// Helm marks a release with a label, and upgrades none that has it.
     package var isTerminating: Bool {
-        metadata?.deletionTimestamp != nil || key.isHelmRelease && metadata?.labels["status"]?.hasPrefix("uninstall") == true
+        metadata?.deletionTimestamp != nil || lostHost != nil
+            || key.isHelmRelease && metadata?.labels["status"]?.hasPrefix("uninstall") == true
     }
 
     /// Whether Kubernetes makes an equivalent from other objects. The old one would have a stale status and addresses.
@@ -91,7 +108,7 @@ extension ObjectKey {
     var isCustom: Bool { !["", "apiextensions.k8s.io", "apiregistration.k8s.io"].contains(group) }
 
     /// Whether the object holds data that its owner would replace with something else, such as a new password or an empty volume.
-    var holdsData: Bool { ["secrets", "configmaps", "persistentvolumeclaims"].contains(qualifiedResource) }
+    package var holdsData: Bool { ["secrets", "configmaps", "persistentvolumeclaims"].contains(qualifiedResource) }
 
     /// Splits one version of a Helm release, such as `sh.helm.release.v1.shop.v3`, before its number.
     var helmVersion: (release: ObjectKey, number: Int)? {
@@ -114,6 +131,13 @@ extension ObjectKey {
     }
 
     package init(crd name: String) { self.init(group: "apiextensions.k8s.io", resource: "customresourcedefinitions", name: name) }
+
+    /// Whether the control plane may create the object for its own use, whenever it is absent.
+    var isSystemDefault: Bool {
+        let configMaps = ["extension-apiserver-authentication", "kube-apiserver-legacy-service-account-token-tracking"]
+        return namespace == "kube-system"
+            && (qualifiedResource == "serviceaccounts" || qualifiedResource == "configmaps" && configMaps.contains(name))
+    }
 
     /// Whether controllers create the object as soon as its namespace is active.
     package var isNamespaceDefault: Bool {

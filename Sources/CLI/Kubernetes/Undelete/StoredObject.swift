@@ -11,6 +11,10 @@ package struct StoredObject: Sendable {
     private(set) var run = RunState()
     /// The Node of a scheduled Pod, or the volume of a claim.
     private(set) var binding: ObjectKey?
+    /// Whether a Pod can end, because its kubelet does not always restart its containers.
+    private(set) var canEnd = false
+    /// The claims that a Pod mounts.
+    private(set) var claims: [ObjectKey] = []
     private(set) var volume: Volume?
     private(set) var definition: ResourceDefinition?
     /// Of a ServiceCIDR.
@@ -25,6 +29,12 @@ package struct StoredObject: Sendable {
     package var key: ObjectKey { node.key }
     package var hasFailed: Bool { run.hasFailed }
 
+    /// The owner of a ReplicaSet.
+    var deployment: ObjectKey? {
+        guard key.qualifiedResource == "replicasets" else { return nil }
+        return node.owners.first { $0.isBuiltIn && $0.kind == "Deployment" }?.builtInKey(in: key.namespace)
+    }
+
     package init(_ key: ObjectKey, _ state: KeyState) {
         lazy var tree = ObjectDecoder.decode(state.value) ?? .null
         func bound(_ resource: String, _ field: String) -> ObjectKey? {
@@ -38,6 +48,11 @@ package struct StoredObject: Sendable {
         case "pods":
             run = RunState(key, tree)
             binding = bound("nodes", "nodeName")
+            canEnd = ["Never", "OnFailure"].contains(tree.member("spec", "restartPolicy")?.scalarText)
+            claims = (tree.member("spec", "volumes")?.elements ?? []).compactMap {
+                $0.member("persistentVolumeClaim", "claimName")?.scalarText
+            }
+            .map { ObjectKey(resource: "persistentvolumeclaims", namespace: key.namespace, name: $0) }
         case "persistentvolumeclaims": binding = bound("persistentvolumes", "volumeName")
         case "persistentvolumes": volume = Volume(tree)
         case "servicecidrs": ranges = tree.member("spec", "cidrs")?.elements.compactMap(\.scalarText) ?? []

@@ -19,6 +19,8 @@ package struct UndeletePlan {
         case adopt
         /// The Pod is terminating, which a kubelet never cancels. It is restored once it is gone.
         case stopping
+        /// It is, or belongs to, a Pod whose stopped containers may still be on its node. It is restored after `cleanupPeriod`.
+        case awaitsCleanup
         /// The object is back.
         case present
 
@@ -59,7 +61,7 @@ package struct UndeletePlan {
 
         package var isWrite: Bool { self == .restore || self == .rescue || self == .adopt }
         /// Whether the object is written now or later.
-        package var isPending: Bool { isWrite || self == .stopping }
+        package var isPending: Bool { isWrite || self == .stopping || self == .awaitsCleanup }
     }
 
     package struct Item: Sendable {
@@ -90,18 +92,33 @@ package struct UndeletePlan {
         /// The state that the next write gives the object.
         package func next(after current: KeyState?) -> KeyState {
             if awaitsOwners, var state = current {
-                state.value = OwnerReferences.replacing(in: state.value, from: target.state.value) ?? state.value
+                state.value = StoredValueEdit.replacingOwners(in: state.value, from: target.state.value) ?? state.value
                 return state
             }
             var state = target.state
-            if defersOwners, verdict == .restore { state.value = OwnerReferences.replacing(in: state.value) ?? state.value }
+            guard verdict == .restore else { return state }
+            if defersOwners { state.value = StoredValueEdit.replacingOwners(in: state.value) ?? state.value }
+            // A kubelet takes the containers of the old status for crashed ones, and may fail the Pod.
+            if key.qualifiedResource == "pods", target.binding != nil, !target.run.isFinished {
+                state.value = StoredValueEdit.resettingStatus(ofPod: state.value) ?? state.value
+            }
             return state
         }
 
         /// The last revision at which the object is known to have existed. A backup does not tell when it was deleted.
         fileprivate var lastRevision: Int64 { change.time == 0 ? target.state.modified : change.revision }
+        /// Whether it is a ReplicaSet of a Deployment in the middle of a rollout.
+        fileprivate var isInRollout: Bool { defersOwners && target.deployment != nil }
+        /// Whether Pods may need it, and it needs no other object and makes no Pods itself.
+        fileprivate var isPassive: Bool {
+            node.metadata?.owners.isEmpty == true && !key.isCustom
+                && !(RunState.workloadResources + ["cronjobs", "pods"]).contains(key.resource)
+        }
         fileprivate var isBack: Bool { verdict.isPending || verdict == .present }
     }
+
+    /// A kubelet removes the containers of deleted Pods once a minute. Until then, it takes their exit for that of the restored Pod.
+    private static let cleanupPeriod = Duration.seconds(70)
 
     /// In the order of their creation. A Deployment that saw its new ReplicaSet before the old one would scale it up fully.
     package private(set) var items: [Item]
@@ -127,10 +144,13 @@ package struct UndeletePlan {
         order = WriteOrder(nodes)
         index = ObjectIndex(nodes)
         for (position, item) in items.enumerated() where item.key.holdsData && item.member != nil {
-            guard case .protobuf = StoredValue(item.target.state.value), item.node.metadata?.owners.isEmpty == false else {
-                continue
-            }
+            guard item.node.metadata?.owners.isEmpty == false else { continue }
             items[position].defersOwners = index.owners(of: item.node).contains { !nodes[$0].owners.isEmpty }
+        }
+        let deleted = items.indices.filter { items[$0].member != nil }
+        for case (let deployment?, let sets) in Dictionary(grouping: deleted, by: { items[$0].target.deployment }) {
+            guard index[deployment] != nil, sets.count(where: { items[$0].target.run.desired > 0 }) > 1 else { continue }
+            for position in sets { items[position].defersOwners = true }
         }
         self.items = items
         self.options = options
@@ -159,15 +179,22 @@ package struct UndeletePlan {
     /// A garbage collector that notices an object before its owner examines that owner, and deletes it if it remembers the owner's
     /// own owner as absent. So the third level waits until the second is known. Objects that hold data cannot wait, because their
     /// owner would replace them. They come at once, and their owner references after the last wave.
+    ///
+    /// Watches of two kinds have no common order, and a Deployment whose controller has not seen its ReplicaSets scales the new one
+    /// up fully. So those of a rollout come a wave ahead, without owners, and with the passive objects. All others wait together,
+    /// because an operator may own the Deployment, and an encrypted object may depend on any of them.
     package var waves: [Int] {
         var waves = items.map { _ in 0 }
+        let hasRollout = items.contains { $0.isInRollout && $0.verdict == .restore }
         for position in order.positions {
             let item = items[position]
+            waves[position] = index.containers(of: item.node).map { waves[$0] }.max() ?? 0
+            if item.isInRollout { continue }
+            if hasRollout, !item.isPassive, !item.key.isNamespaceDefault { waves[position] += 1 }
             for owner in index.owners(of: item.node) {
                 let waits = items[owner].verdict == .restore && !items[owner].node.owners.isEmpty && !item.defersOwners
                 waves[position] = max(waves[position], waves[owner] + (waits ? 1 : 0))
             }
-            for container in index.containers(of: item.node) { waves[position] = max(waves[position], waves[container]) }
         }
         return waves
     }
@@ -182,15 +209,6 @@ package struct UndeletePlan {
         return keys
     }
 
-    /// The objects whose deletion takes all of `written` along again, and whether they had orphaned their dependents.
-    package func tops(of written: Set<ObjectKey>) -> [(key: ObjectKey, orphans: Bool)] {
-        let adopters = Set(items.filter { $0.member == nil }.flatMap { index.owners(of: $0.node) })
-        return items.enumerated().filter { _, item in
-            item.member != nil && written.contains(item.key)
-                && !(index.owners(of: item.node) + index.containers(of: item.node)).contains { written.contains(items[$0].key) }
-        }.map { ($1.key, adopters.contains($0)) }
-    }
-
     // MARK: Verdicts
 
     /// Sets the verdicts.
@@ -201,8 +219,18 @@ package struct UndeletePlan {
             let item = items[position]
             if let verdict = missingParent(item, cluster) ?? volumeConflict(item, cluster) ?? decodingConflict(item, cluster) {
                 items[position].verdict = verdict
+            } else if item.verdict == .restore, awaitsCleanup(item, cluster) {
+                items[position].verdict = .awaitsCleanup
             }
         }
+    }
+
+    private func awaitsCleanup(_ item: Item, _ cluster: ClusterState) -> Bool {
+        if index.owners(of: item.node).contains(where: { items[$0].verdict == .awaitsCleanup }) { return true }
+        guard item.target.canEnd, item.target.binding != nil, !item.target.run.isFinished else { return false }
+        let end = cluster.lastSeen[item.key] ?? item.member?.removal.removalTime ?? item.change.time
+        // The lower bound limits the wait if this host's clock is behind.
+        return (.zero - Self.cleanupPeriod..<Self.cleanupPeriod).contains(.nanoseconds(cluster.time) - .nanoseconds(end))
     }
 
     private func ownVerdict(_ item: Item, _ cluster: ClusterState) -> Verdict {
@@ -270,6 +298,10 @@ package struct UndeletePlan {
 
     private func isEquivalent(_ other: ObjectNode, to item: Item) -> Bool {
         if item.key.isNamespaceDefault { return !item.target.isCustomized }
+        // A token Secret is valid only for the old ServiceAccount.
+        if item.key.isSystemDefault {
+            return !item.target.isCustomized && !items.contains { $0.node.owners.contains { $0.uid == item.node.metadata?.uid } }
+        }
         return !item.key.holdsData && !other.owners.isEmpty && other.owners.map(\.uid) == item.node.owners.map(\.uid)
     }
 
@@ -361,6 +393,7 @@ package struct UndeletePlan {
             notes.append(CronSchedule.caveat(forCronJob: tree, now: now))
         }
         if item.key.qualifiedResource == "nodes" { notes.append("its machine may have been removed on purpose") }
+        if item.key.qualifiedResource == "pods", item.target.hasFailed { notes.append("it had already failed, and will not run") }
         if let member = item.member {
             if member.isEarly { notes.append("it was deleted while its owner still existed, perhaps on purpose") }
             if member.isEdited { notes.append("it loses the changes made after the accident began, which `kube history` shows") }

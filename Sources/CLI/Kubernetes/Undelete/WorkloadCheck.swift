@@ -12,6 +12,8 @@ package struct WorkloadCheck {
         package let found: PodCount
         /// Whether a Job or a Pod has ended in failure.
         package let hasFailed: Bool
+        /// Whether one of its Pods mounts a claim that has lost its volume, so that waiting is of no use.
+        package let lacksVolume: Bool
 
         package var deficit: Int { max(wanted.active - found.active, 0) + max(wanted.ready - found.ready, 0) }
     }
@@ -20,6 +22,7 @@ package struct WorkloadCheck {
         package var active = 0
         package var ready = 0
         package var stopping = 0
+        var succeeded = 0
     }
 
     /// A write that a workload needs although it was not deleted. Kubernetes deletes the Pods of a namespace first.
@@ -58,22 +61,18 @@ package struct WorkloadCheck {
 
     private static func isWorkload(_ key: ObjectKey) -> Bool { RunState.workloadResources.contains(key.qualifiedResource) }
 
-    private static func deployment(of set: StoredObject?) -> ObjectKey? {
-        guard let set, set.key.resource == "replicasets" else { return nil }
-        return set.node.owners.first { $0.isBuiltIn && $0.kind == "Deployment" }?.builtInKey(in: set.key.namespace)
-    }
-
     /// Counts each Pod for itself, for its controller, and for the Deployment of that.
     private static func countPods(_ objects: [ObjectKey: StoredObject]) -> [ObjectKey: PodCount] {
         var counts: [ObjectKey: PodCount] = [:]
         for pod in objects.values where pod.key.qualifiedResource == "pods" {
             let controllers = pod.node.owners.filter(\.isBuiltIn).map { $0.builtInKey(in: pod.key.namespace) }
-            for key in [pod.key] + controllers + controllers.compactMap({ deployment(of: objects[$0]) }) {
+            for key in [pod.key] + controllers + controllers.compactMap({ objects[$0]?.deployment }) {
                 if pod.node.isTerminating {
                     counts[key, default: PodCount()].stopping += 1
                 } else {
                     counts[key, default: PodCount()].active += pod.run.active
                     counts[key, default: PodCount()].ready += pod.run.ready
+                    if pod.run.isFinished, !pod.hasFailed { counts[key, default: PodCount()].succeeded += 1 }
                 }
             }
         }
@@ -100,22 +99,46 @@ package struct WorkloadCheck {
     /// A workload need not be better off than before the accident, nor have more Pods than it asks for now.
     package func shortfalls(of plan: UndeletePlan, in cluster: ClusterState) -> [Shortfall] {
         let pods = Self.countPods(cluster.objects)
+        let lostClaims = Set(plan.lostClaims(in: cluster))
+        let blocked = Self.countPods(
+            cluster.objects.filter { $0.key.resource != "pods" || !lostClaims.isDisjoint(with: $0.value.claims) })
         let checked = cluster.objects.filter { key, object in
             guard !object.node.isDerived, !object.node.isTerminating else { return false }
             return isSurvivor(object) || before[key] != nil && plan[key]?.isMissing == false
         }
         return checked.compactMap { key, object -> Shortfall? in
-            if let owner = Self.deployment(of: object), checked[owner] != nil { return nil }
+            if let owner = object.deployment, checked[owner] != nil { return nil }
             let old = (before[key] ?? object).run
             let wanted = PodCount(
                 active: min(max(old.active, lostPods[key]?.active ?? 0), object.run.desired),
                 ready: min(max(old.ready, lostPods[key]?.ready ?? 0), object.run.desired))
             let shortfall = Shortfall(
-                key: key, wanted: wanted, found: pods[key] ?? PodCount(), hasFailed: object.run.hasFailed && !old.hasFailed)
+                key: key, wanted: wanted, found: pods[key] ?? PodCount(), hasFailed: object.run.hasFailed && !old.hasFailed,
+                lacksVolume: blocked[key] != nil)
             // The Pods of a Job come and go, so progress counts too.
             let hasProgressed = object.run.successes > old.successes && shortfall.found.active > 0
             return shortfall.hasFailed || shortfall.deficit > 0 && !hasProgressed ? shortfall : nil
         }.sorted { $0.key.qualifiedName < $1.key.qualifiedName }
+    }
+
+    /// The Jobs that have counted a success of a Pod that the accident stopped.
+    ///
+    /// Many programs exit with 0 on SIGTERM. Such a Job is only named: the Pod may as well have finished work that must not run twice.
+    package func interruptedJobs(of plan: UndeletePlan, in cluster: ClusterState) -> [ObjectKey] {
+        let start = plan.items.filter { $0.key.resource == "pods" }.map(\.change.revision).min() ?? 0
+        let laterPods = Self.countPods(cluster.objects.filter { $0.value.state.modified > start })
+        return before.filter { key, old in
+            guard key.qualifiedResource == "jobs", let job = cluster.objects[key],
+                job.node.metadata?.uid == old.node.metadata?.uid
+            else { return false }
+            if let healthy = plan[key]?.member?.healthySource?.before,
+                StoredObject(key, healthy).run.successes < old.run.successes
+            {
+                return true
+            }
+            guard let lost = lostPods[key], lost.active > 0 else { return false }
+            return job.run.successes - old.run.successes > laterPods[key]?.succeeded ?? 0
+        }.keys.sorted { $0.qualifiedName < $1.qualifiedName }
     }
 
     /// The restored workloads that still have Pods from before their deletion, which a lagging garbage collector will take.

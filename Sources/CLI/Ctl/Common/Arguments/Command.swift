@@ -20,14 +20,17 @@ package struct Command: Sendable {
     var operandsBeforeRest: Int
     /// Whether the text output is YAML, which `--write-out` may then name.
     var printsYAML: Bool
+    /// Whether the commands of this group default to `KubeadmCertificates`.
+    let usesKubeadm: Bool
     let action: Action
 
     package init(
         name: String, usage: String, argumentsUsage: String = "", description: String? = nil, flags: [Flag] = [],
-        operandsBeforeRest: Int = .max, printsYAML: Bool = false, action: Action
+        operandsBeforeRest: Int = .max, printsYAML: Bool = false, usesKubeadm: Bool = false, action: Action
     ) {
         (self.name, self.usage, self.argumentsUsage, self.description) = (name, usage, argumentsUsage, description)
         (self.flags, self.operandsBeforeRest, self.printsYAML, self.action) = (flags, operandsBeforeRest, printsYAML, action)
+        self.usesKubeadm = usesKubeadm
     }
 
     var isSupported: Bool { if case .unsupported = action { false } else { true } }

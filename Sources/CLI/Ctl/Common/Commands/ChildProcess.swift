@@ -3,9 +3,22 @@ import Subprocess
 
 /// Runs the programs of the watch and lock commands, and reports failures with the error texts of Go's `os/exec`.
 ///
-/// A program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C reaches it directly. The client
-/// never signals it.
-enum ChildProcess {
+/// Except with `capture`, a program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C reaches it
+/// directly. The client never signals it.
+package enum ChildProcess {
+    /// An error of kubectl may quote a whole object.
+    private static let maxOutputBytes = 16 << 20
+
+    /// Runs a program from `$PATH` with this input, and collects its output. Throws if the program cannot start.
+    package static func capture(_ program: String, _ arguments: [String], input: [UInt8] = []) async throws -> (
+        isSuccess: Bool, output: [UInt8], errors: [UInt8]
+    ) {
+        let result = try await Subprocess.run(
+            .name(program), arguments: Arguments(arguments), input: .array(input), output: .bytes(limit: maxOutputBytes),
+            error: .bytes(limit: maxOutputBytes))
+        return (result.terminationStatus.isSuccess, result.standardOutput, result.standardError)
+    }
+
     /// Runs a program and waits for it to exit, even if the task is cancelled.
     ///
     /// - Parameter words: The program and its arguments.

@@ -12,6 +12,8 @@ extension V3 {
         /// The address as the user wrote it.
         package let text: String
         package let url: HTTPURL
+
+        package func explain(_ error: any Error) -> String { "\(text): \(url.explain(error))" }
     }
 
     /// A `V3Client` with failover: each call goes to the first endpoint that responds.
@@ -99,7 +101,7 @@ extension V3 {
                         guard error.isConnectFailure || method.isIdempotent else {
                             throw CallError.connectionLost(error.description)
                         }
-                        if reportedEndpoints.insert(endpoint.text).inserted { logFailover("\(endpoint.text): \(error)") }
+                        if reportedEndpoints.insert(endpoint.text).inserted { logFailover(endpoint.explain(error)) }
                     } catch CallError.rejected(CallError.unavailable, let message)
                         where endpoints.count > 1
                         && (method.isIdempotent || message == CallError.noConnectionMessage && !method.isWatch)

@@ -14,6 +14,8 @@ extension V3 {
         /// The scheme for endpoints that have none.
         let scheme: String
 
+        /// The flags that the command line or the environment has set.
+        var given: Set<String> { values.given }
         var isHexadecimal: Bool { values.bool("hex") }
         package var commandTimeout: Duration { .nanoseconds(values.duration("command-timeout")) }
         /// True if `commandTimeout` was set explicitly.

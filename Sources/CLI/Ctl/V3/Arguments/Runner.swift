@@ -21,20 +21,21 @@ extension V3 {
             guard let command = Self.command(first.word, in: commands) else { throw unknownCommandError(first.word) }
             var rest = words
             rest.remove(at: first.position)
-            try await run(command, path: command.name, words: rest, inherited: [])
+            try await run(command, path: command.name, words: rest, group: nil)
         }
 
-        private func run(_ command: Command, path: String, words: [String], inherited: [Flag]) async throws {
+        private func run(_ command: Command, path: String, words: [String], group: Command?) async throws {
             if case .unsupported(let reason, let status) = command.action {
                 throw CommandError(v3: "\(help.program) \(path) is not supported: \(reason)", status: status)
             }
+            let inherited = group?.flags ?? []
             let page = help.command(command, path: path, inherited: inherited)
             if case .group(let members) = command.action {
                 let next = Self.operands(of: words, extra: context.extraCommands).first
                 if let next, let member = Self.command(next.word, in: members) {
                     var rest = words
                     rest.remove(at: next.position)
-                    return try await run(member, path: "\(path) \(member.name)", words: rest, inherited: command.flags)
+                    return try await run(member, path: "\(path) \(member.name)", words: rest, group: command)
                 }
                 // etcdctl's own groups print their help and succeed, which would let `upgrade rollback` seem to work.
                 if let next, context.extraCommands.contains(where: { $0.name == path }) {
@@ -51,7 +52,13 @@ extension V3 {
             if parsed.flags.bool("help") { return context.console.out(page) }
             switch command.action {
             case .v3(let body):
-                let options = try Options(parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
+                var options = try Options(parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
+                if group?.usesKubeadm == true,
+                    let found = context.kubeadm.variables(completing: options, console: context.console)
+                {
+                    let environment = context.environment.merging(found) { $1 }
+                    options = try Options(parsed.flags, environment: environment, acceptsYAML: command.printsYAML)
+                }
                 do {
                     try await body(Invocation(words: parsed, options: options, context: context))
                 } catch let failure as CallError {

@@ -1,0 +1,151 @@
+import Ctl
+import GoCompat
+import History
+import Kubernetes
+import Presentation
+
+/// `etclitectl kube revert`: shows a preview, asks, patches, and checks the outcome. See docs/kube-revert.md.
+struct KubeRevertCommand {
+    static let command = Command(
+        name: "revert", usage: "Puts back the fields that people and pipelines changed",
+        argumentsUsage: "[options] --since <when> [<kind> <name>]",
+        description: """
+            Shows a preview with a server-side dry run, asks, and patches the objects with your kubectl. It deletes nothing.
+            The exit status is 0 only if the values are back and have stayed. `etclitectl kube changed` lists the changes.
+            <when> is \(Moment.syntax).
+            """,
+        flags: [
+            Flag("since", kind: .string(), usage: "undo the changes after <when>"),
+            Flag("until", kind: .string(), usage: "undo only those up to <when>"), KubeCommands.selectorFlag,
+            Flag(
+                "wait", kind: .duration(default: 30_000_000_000, text: "30s", allowsDays: true),
+                usage: "how long the values must stay"),
+            Flag(
+                "script", kind: .bool,
+                usage: "print the patches, with the data of Secrets, for `sh` on a machine that has kubectl"),
+            Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
+            Flag("yes", "y", kind: .bool, usage: "do not ask"),
+        ], action: .v3(run))
+
+    private let invocation: V3.Invocation
+    private let isJSON: Bool
+    private let reader: DeletionReader
+    private let objects: [EditedObject]
+    private let run: KubeRevertRun
+    /// The parts of the selected time that the history lacks.
+    private let gaps: [String]
+
+    private var console: Console { invocation.console }
+    private var flags: ParsedFlags { invocation.flags }
+    private var wait: Duration { .nanoseconds(max(flags.duration("wait"), 0)) }
+    private var failures: [String] { run.items.filter { $0.problem != nil }.map(\.heading) + gaps }
+    private var pendingCount: Int { run.items.count { $0.status == .revert } }
+
+    @Sendable static func run(_ invocation: V3.Invocation) async throws {
+        guard invocation.flags.bool("script") else { return try await KubeRevertCommand(invocation).execute() }
+        do { try await KubeRevertCommand(invocation).printScript() } catch {
+            // A pipeline has the status of `sh`, which is 0 for an empty script.
+            invocation.console.line("exit 1")
+            throw error
+        }
+    }
+
+    private init(_ invocation: V3.Invocation) async throws {
+        let flags = invocation.flags
+        guard flags.given.contains("since"), invocation.arguments.isEmpty || !flags.given.contains("selector") else {
+            throw CommandError(
+                usage:
+                    "give --since, and narrow it with -n and either -l or an object. `etclitectl kube changed` lists the choices")
+        }
+        self.invocation = invocation
+        isJSON = try invocation.printsJSON()
+        if flags.bool("script"), isJSON || flags.bool("dry-run") {
+            throw CommandError(usage: "--script prints commands that write; give it without --dry-run and -w json")
+        }
+        let cluster = try await TargetCluster(invocation)
+        let revision = try await cluster.revision()
+        let reader = try await DeletionReader(invocation, target: cluster)
+        try await reader.catchUp(with: revision)
+        if !invocation.arguments.isEmpty {
+            reader.selection.object = try await invocation.objectKey(history: reader.history, cluster: cluster)
+        }
+        let log = try await reader.readEdits()
+        self.reader = reader
+        objects = log.edited
+        gaps = reader.gaps(upTo: revision).filter { !reader.isEndPinned || $0.start.index < reader.selection.upTo }.map {
+            "The history lacks the changes after \($0.start.text) and up to revision \($0.end). Exclude them with --since or --until."
+        }
+        run = try await KubeRevertRun(log, cluster, prefix: reader.prefix)
+        guard !run.items.isEmpty else {
+            let lines = ["no selected object has a changed field. " + reader.coverage] + leftAlone
+            throw CommandError(v3: (lines + ["Check the selection with `etclitectl kube changed`"]).joined(separator: "\n"))
+        }
+    }
+
+    private func execute() async throws {
+        let context = await Kubectl.context()
+        if context != nil { await run.dryRun() }
+        say(preview)
+        if let context, pendingCount > 0 {
+            say(["\(pendingCount) passed the server-side dry run, in kubectl's context \(context)."])
+        }
+        defer { if isJSON { for item in run.items { console.line(item.json.line) } } }
+        if context == nil, pendingCount > 0 {
+            let advice =
+                "There is no kubectl here, so nothing was tried or written. Pipe the output of this into `sh` where there is one:\n  "
+                + reader.revertCommand(for: objects, ["--script"])
+            if flags.bool("dry-run") { say([advice]) } else { throw CommandError(lines: advice) }
+        }
+        if flags.bool("dry-run") { return }
+
+        if pendingCount > 0 {
+            guard flags.bool("yes") || console.confirms("Revert?") else {
+                throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
+            }
+            console.errorLine("If this is interrupted, finish it with: " + reader.revertCommand(for: objects))
+            try await run.write()
+        }
+        try await awaitOutcome()
+        say(await restartAdvice())
+        guard failures.isEmpty else {
+            let retry = "Once the cause is gone, run the command again"
+            throw CommandError(v3: (["not all values are back:"] + failures + [retry]).joined(separator: "\n"))
+        }
+        say(["Done: the values of \(run.items.map(\.key).countsText) are back."])
+    }
+
+    private func printScript() async {
+        say(preview + (await restartAdvice()))
+        console.line(Kubectl.script(run.active.map { ($0.edit, $0.patches) }, wait: wait, isComplete: failures.isEmpty))
+    }
+
+    private func awaitOutcome() async throws {
+        guard run.active.contains(where: { !$0.edit.fields.isEmpty }) else { return }
+        say(["Checking for \(wait.components.seconds) s that the values stay."])
+        let start = ContinuousClock.now
+        repeat {
+            try await Task.sleep(for: min(wait, .seconds(1)))
+            try await run.check()
+        } while .now - start < wait && !run.active.isEmpty
+    }
+
+    private func restartAdvice() async -> [String] {
+        (try? await run.stalePods().lines) ?? ["The Pods cannot be read. Restart those that have read the bad values."]
+    }
+
+    private var preview: [String] {
+        ["Preview: \(pendingCount) to patch, of \(run.items.map(\.key).countsText)."] + run.items.flatMap(\.preview) + leftAlone
+            + [reader.coverage] + gaps
+    }
+
+    private var leftAlone: [String] {
+        let created = objects.filter { $0.creation != nil && $0.deletion == nil }.map(\.key)
+        let deleted = objects.filter { $0.deletion != nil }.map(\.key)
+        return (created.isEmpty ? [] : ["Created in that time, and kept: \(created.countsText)."])
+            + (deleted.isEmpty ? [] : ["Deleted in that time, and left to `etclitectl kube undelete`: \(deleted.countsText)."])
+    }
+
+    private func say(_ lines: [String]) {
+        for line in lines { isJSON || flags.bool("script") ? console.errorLine(line) : console.line(line) }
+    }
+}

@@ -1,0 +1,139 @@
+import GoCompat
+import History
+import Kubernetes
+import OperatorText
+import Presentation
+
+/// The objects of one `kube revert`. It reads them from the store, and writes them through kube-apiserver.
+final class KubeRevertRun {
+    /// The names are part of the JSON output.
+    enum Status: String {
+        case revert, reverted, unchanged, helm, unreadable, conflict, rejected, overwritten
+    }
+
+    struct Item {
+        let key: ObjectKey
+        let edit: ObjectEdit?
+        var patches: ObjectEdit.Patches?
+        var status = Status.revert
+        /// The reason why the values are not back, and the next step.
+        var problem: String?
+
+        mutating func fail(_ status: Status, _ problem: String) { (self.status, self.problem) = (status, problem) }
+    }
+
+    private(set) var items: [Item] = []
+    private let cluster: TargetCluster
+    private let prefix: String
+    /// Pods that are created after the revision of an object's patch have its reverted values.
+    private var patchRevisions: [ObjectKey: Int64] = [:]
+
+    /// The objects that have no problem so far.
+    var active: [(index: Int, edit: ObjectEdit, patches: ObjectEdit.Patches)] {
+        items.enumerated().compactMap { index, item in
+            guard item.problem == nil, let edit = item.edit, let patches = item.patches else { return nil }
+            return (index, edit, patches)
+        }
+    }
+
+    init(_ log: EditLog, _ cluster: TargetCluster, prefix: String) async throws {
+        self.cluster = cluster
+        self.prefix = prefix
+        // A reverted workload starts Pods, which must find the reverted ConfigMaps and Secrets.
+        let objects = log.edited.filter(\.isEdited)
+        for object in objects.filter(\.key.holdsData) + objects.filter({ !$0.key.holdsData }) {
+            items.append(try await plan(object, in: log))
+        }
+    }
+
+    private func plan(_ object: EditedObject, in log: EditLog) async throws -> Item {
+        var item = Item(key: object.key, edit: ObjectEdit(object))
+        guard let edit = item.edit else {
+            let key = [String(decoding: object.first.key, as: UTF8.self)].commandText
+            item.fail(.unreadable, EditedObject.unreadableText + "; `etclitectl revert \(key) --to WHEN` restores its bytes")
+            return item
+        }
+        let present = try await state(of: edit)
+        do {
+            item.patches = try edit.patches(for: present?.value)
+            if item.patches?.managers == nil { item.status = .unchanged }
+        } catch {
+            item.fail(.conflict, error.text)
+        }
+        if item.status != .unchanged, let rollback = log.rollback(of: edit) {
+            item.fail(.helm, "Helm changed it; give a --since after that upgrade, or run: " + rollback.commandText)
+        }
+        return item
+    }
+
+    func dryRun() async {
+        for (index, edit, patches) in active {
+            guard let first = patches.values ?? patches.managers else { continue }
+            if let error = await Kubectl.patch(edit, with: first, isDryRun: true) { items[index].fail(.rejected, error) }
+        }
+    }
+
+    func write() async throws {
+        for (index, edit, patches) in active where items[index].status == .revert {
+            let revision = try await cluster.revision()
+            if let values = patches.values, let error = await Kubectl.patch(edit, with: values) {
+                items[index].fail(.rejected, error)
+                continue
+            }
+            patchRevisions[edit.key] = revision
+            items[index].status = .reverted
+            // The managers may have changed since the preview.
+            guard let present = try await requireReverted(index, edit), let managers = present.managers ?? patches.managers,
+                let error = await Kubectl.patch(edit, with: managers), try await requireReverted(index, edit) != nil
+            else { continue }
+            items[index].fail(.rejected, "the values are back, but not their field managers: " + error)
+        }
+    }
+
+    /// Marks the objects whose values are no longer the earlier ones.
+    func check() async throws { for (index, edit, _) in active { _ = try await requireReverted(index, edit) } }
+
+    func stalePods() async throws -> [StalePod] {
+        let edits = active.filter { items[$0.index].status != .unchanged }.map(\.edit)
+        var pods: [StalePod] = []
+        for namespace in Set(edits.map(\.key.namespace)).subtracting([""]).sorted() {
+            let directory = ObjectKey(resource: "pods", namespace: namespace, name: "").bytes(prefix: prefix)
+            try await cluster.visitKeys(KeySelection(.v3, prefix: directory)) { bytes, state in
+                let later = edits.filter { state.created <= patchRevisions[$0.key] ?? .max }
+                if let key = ObjectKey(bytes, prefix: prefix), let pod = StalePod(key, state, edits: later) { pods.append(pod) }
+            }
+        }
+        return pods
+    }
+
+    /// Returns the remaining patches, or marks the object and returns nil.
+    private func requireReverted(_ index: Int, _ edit: ObjectEdit) async throws -> ObjectEdit.Patches? {
+        let value = try await state(of: edit)?.value
+        if let patches = try? edit.patches(for: value), patches.values == nil { return patches }
+        guard let value else {
+            items[index].fail(.conflict, ObjectEdit.Conflict.deleted.text)
+            return nil
+        }
+        let manager = edit.manager(in: value).flatMap { $0 == ObjectEdit.fieldManager ? nil : SafeText.escaped($0.utf8) }
+        items[index].fail(
+            .overwritten, "\(manager ?? "a controller or a webhook") has set other values again; pause it, or correct its source")
+        return nil
+    }
+
+    private func state(of edit: ObjectEdit) async throws -> KeyState? {
+        try await cluster.states(of: [edit.key.bytes(prefix: prefix)]).values.first
+    }
+}
+
+extension KubeRevertRun.Item {
+    var heading: String { "\(status.rawValue)  \(key.argumentText)" + (problem.map { ": " + $0 } ?? "") }
+
+    var preview: [String] {
+        guard let edit, status != .unchanged, status != .helm else { return [heading] }
+        if status == .revert, patches?.values == nil { return [heading, "    only the field managers"] }
+        if edit.fields.isEmpty { return [heading, "    only the annotation of `kubectl apply`"] }
+        return [heading] + edit.lines(isReversed: true).map { "    " + $0 }
+    }
+
+    var json: JSONValue { key.json.adding(["status": status.rawValue, "reason": problem, "fields": edit?.fields]) }
+}

@@ -1,0 +1,71 @@
+import Ctl
+import GoCompat
+import Kubernetes
+import OperatorText
+import Presentation
+
+/// Sends patches to kube-apiserver with the user's `kubectl`, now or from a script.
+///
+/// A patch goes to the standard input, because other users of the machine can read the arguments of a process.
+enum Kubectl {
+    /// Nil if there is no kubectl.
+    static func context() async -> String? {
+        guard let result = try? await ChildProcess.capture("kubectl", ["config", "current-context"]) else { return nil }
+        return result.isSuccess ? SafeText.escaped(result.output.prefix { $0 != UInt8(ascii: "\n") }) : "(none)"
+    }
+
+    /// Returns the error text, or nil on success.
+    static func patch(_ edit: ObjectEdit, with patch: JSONValue, isDryRun: Bool = false) async -> String? {
+        do {
+            let result = try await ChildProcess.capture(
+                "kubectl", arguments(edit, isDryRun: isDryRun), input: Array(patch.line.utf8))
+            return result.isSuccess ? nil : errorText(result.errors, isSecret: edit.key.qualifiedResource == "secrets")
+        } catch {
+            return "cannot run kubectl: \(error)"
+        }
+    }
+
+    /// An error may quote the patched object.
+    static func errorText(_ errors: [UInt8], isSecret: Bool) -> String {
+        // This is all that kube-apiserver says about a failed test.
+        if errors.firstRange(of: "due to an error in our request".utf8) != nil {
+            return "its UID or its fields are not as in the preview; check that kubectl's context is this cluster"
+        }
+        let shown = isSecret ? errors.prefix { !"{[".utf8.contains($0) } : errors[...]
+        return SafeText.shortened(
+            shown.split(separator: UInt8(ascii: "\n")).map { SafeText.escaped($0) }.joined(separator: " "), to: 600)
+    }
+
+    /// A script for `sh` that applies the patches, waits, and exits with 0 only if all values are back.
+    ///
+    /// It is one compound command, so a shell runs no part of a truncated copy.
+    static func script(_ objects: [(edit: ObjectEdit, patches: ObjectEdit.Patches)], wait: Duration, isComplete: Bool) -> String {
+        func command(_ edit: ObjectEdit, _ patch: JSONValue, isDryRun: Bool = false) -> String {
+            "printf '%s' \(SafeText.shellQuoted(patch.line)) | kubectl \(arguments(edit, isDryRun: isDryRun).commandText) >/dev/null"
+                // An error may quote the data.
+                + (edit.key.qualifiedResource == "secrets" ? " 2>&1" : "")
+        }
+        var lines = ["{", "failed=\(isComplete ? 0 : 1)", #"fail() { printf '%s\n' "$1" >&2; failed=1; }"#]
+        for (edit, patches) in objects {
+            let commands = [patches.values, patches.managers].compactMap { $0 }.map { command(edit, $0) }
+            if commands.isEmpty { continue }
+            lines.append(
+                commands.joined(separator: " &&\n") + " ||\nfail " + ["Not patched: " + edit.key.argumentText].commandText)
+        }
+        lines += ["echo 'Checking for \(wait.components.seconds) s that the values stay.'", "sleep \(wait.components.seconds)"]
+        for (edit, patches) in objects {
+            lines.append(
+                command(edit, patches.check, isDryRun: true) + " ||\nfail " + ["Not back: " + edit.key.argumentText].commandText)
+        }
+        lines += [
+            #"[ "$failed" = 0 ] || { echo 'Not all values are back. Run etclitectl kube changed to see who has set them.' >&2; exit 1; }"#,
+            "echo 'Done: the values are back.'", "}",
+        ]
+        return lines.joined(separator: "\n")
+    }
+
+    private static func arguments(_ edit: ObjectEdit, isDryRun: Bool) -> [String] {
+        ["patch", "--type=json", "--patch-file=/dev/stdin", "--field-manager=" + ObjectEdit.fieldManager]
+            + (isDryRun ? ["--dry-run=server"] : []) + edit.kubectlArguments
+    }
+}

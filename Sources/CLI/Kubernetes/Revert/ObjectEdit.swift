@@ -1,0 +1,107 @@
+import GoCompat
+
+/// The fields of an object that edits have left with other values, and the patches that put them back.
+package struct ObjectEdit {
+    package struct Field {
+        /// The data of a Secret is hidden.
+        package let change: FieldChange
+        /// In the order of their last writes. They are not escaped.
+        package let managers: [String]
+    }
+
+    /// JSON patches (RFC 6902), in the order in which they apply. They hold the data of a Secret.
+    package struct Patches {
+        /// Nil if the values are back.
+        package let values: JSONValue?
+        /// Kubernetes gives a changed field to the writer, so returning it to its earlier managers takes a patch of its own.
+        package let managers: JSONValue?
+        /// Changes nothing, and fails unless the values are back.
+        package let check: JSONValue
+    }
+
+    package enum Conflict: Error, Equatable {
+        case deleted, replaced, unreadable
+        case changedAgain(path: String)
+    }
+
+    package static let fieldManager = "etclite-revert"
+
+    package let object: EditedObject
+    let before: ObjectSettings
+    let after: ObjectSettings
+    let allFields: [Field]
+
+    package var key: ObjectKey { object.key }
+
+    /// Without the copy of the manifest that `kubectl apply` keeps. That is reverted too, because the next apply compares with it.
+    package var fields: [Field] {
+        allFields.filter {
+            !$0.change.place.starts(with: "metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration")
+        }
+    }
+
+    var isByHelm: Bool { allFields.contains { $0.managers.contains { $0.contains("helm") } } }
+
+    /// The arguments that name the object for kubectl, in the version that the patches are for.
+    package var kubectlArguments: [String] {
+        let parts = after.apiVersion.split(separator: "/")
+        return ["\(key.resource).\(parts.last ?? "").\(parts.dropLast().joined())/\(key.name)"]
+            + (key.namespace.isEmpty ? [] : ["--namespace=" + key.namespace])
+    }
+
+    /// Returns nil unless the object was edited, and its states can be compared.
+    package init?(_ object: EditedObject) {
+        guard object.isEdited, !object.isUnreadable, let before = object.before,
+            let after = object.after.flatMap({ ObjectSettings($0) }), before.apiVersion == after.apiVersion
+        else { return nil }
+        let changes = after.changes(from: before)
+        guard changes.count < FieldChange.maxCount else { return nil }
+        (self.object, self.before, self.after) = (object, before, after)
+        allFields = changes.compactMap { change in
+            let writes = object.writes.filter { $0.key.overlaps(change.place) }.values.joined().map { ($0.key, $0.value) }
+            let latest = Dictionary(writes, uniquingKeysWith: max).sorted { $0.value < $1.value }
+            return latest.isEmpty ? nil : Field(change: change, managers: latest.map(\.key))
+        }
+    }
+
+    /// An object is reverted as a whole or not at all, because its fields may depend on each other.
+    ///
+    /// - Parameter value: The object as it is stored now.
+    package func patches(for value: [UInt8]?) throws(Conflict) -> Patches {
+        guard let value else { throw .deleted }
+        guard let present = ObjectSettings(value), present.apiVersion == after.apiVersion else { throw .unreadable }
+        guard present.metadata.deletionTimestamp == nil else { throw .deleted }
+        guard present.metadata.uid == after.metadata.uid else { throw .replaced }
+        var (places, pending) = ([FieldPath](), [FieldPath]())
+        for field in allFields where field.change.place != places.last {
+            let place = field.change.place
+            places.append(place)
+            let now = place.value(in: present.tree)
+            if now == place.value(in: before.tree) { continue }
+            guard now == place.value(in: after.tree), place.parent.value(in: present.tree) != nil else {
+                throw .changedAgain(path: field.change.path)
+            }
+            pending.append(place)
+        }
+
+        var values = JSONPatch(requiring: pending, asIn: present.whole)
+        let reverted = values.restore(pending, in: present.whole, to: before.target(over: present))
+        let check = JSONPatch(requiring: places, asIn: reverted)
+        var managers = check
+        managers.add(earlierManagers(present.managedFields), at: "/metadata/managedFields")
+        let isHalfDone = present.managedFields.managers.contains { $0.name == Self.fieldManager }
+        return Patches(
+            values: pending.isEmpty ? nil : values.document, managers: !pending.isEmpty || isHalfDone ? managers.document : nil,
+            check: check.document)
+    }
+
+    /// The manager that has the edited fields in this stored value. It is not escaped.
+    package func manager(in value: [UInt8]) -> String? {
+        ObjectSettings(value)?.managedFields.owner(of: allFields.map(\.change))?.name
+    }
+
+    private func earlierManagers(_ present: ManagedFields) -> JSONValue {
+        let claims = present.claims.union(object.earlierClaims.keys)
+        return present.list(with: claims.filter { object.earlierClaims[$0] != false && $0.manager.name != Self.fieldManager })
+    }
+}

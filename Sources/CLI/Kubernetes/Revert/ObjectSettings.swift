@@ -1,0 +1,87 @@
+import GoCompat
+
+/// One state of an object, reduced to the fields that its users set.
+struct ObjectSettings {
+    /// Counters, heartbeats and triggers. An earlier value of one restores nothing.
+    private static let transientAnnotations = [
+        "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation",
+        "control-plane.alpha.kubernetes.io/leader",
+        "kubectl.kubernetes.io/restartedAt",
+    ]
+
+    let metadata: ObjectMetadata
+    /// All fields, with the data of a Secret.
+    let whole: JSONValue
+    /// Without the status, and with only the labels and annotations of the metadata.
+    let tree: JSONValue
+
+    var managedFields: ManagedFields { ManagedFields(of: whole) }
+    var apiVersion: String { whole.member("apiVersion")?.scalarText ?? "" }
+
+    init?(_ value: [UInt8]) {
+        guard let object = KubernetesObject(value, options: .init(showsSecrets: true, showsManagedFields: true)) else {
+            return nil
+        }
+        self.init(object.metadata, whole: object.tree)
+    }
+
+    private init(_ metadata: ObjectMetadata, whole: JSONValue) {
+        self.metadata = metadata
+        self.whole = whole
+        var spec = whole.member("spec")
+        if let template = spec?.member("template"), let own = template.member("metadata") {
+            spec = spec?.setting("template", to: template.setting("metadata", to: Self.addingMaps(of: own, to: own)))
+        }
+        // The scheduler binds a Pod without becoming a manager.
+        if metadata.kind == "Pod" { spec = spec?.setting("nodeName", to: nil) }
+        // A Service that was created again has another address, which is immutable.
+        if metadata.kind == "Service", spec?.member("clusterIP")?.scalarText != "None" {
+            spec = spec?.setting("clusterIP", to: nil).setting("clusterIPs", to: nil)
+        }
+        if metadata.kind == "Node" {
+            let taints = (spec?.member("taints")?.elements ?? []).filter { !Self.isSystemTaint($0) }
+            spec = spec?.setting("taints", to: taints.isEmpty ? nil : .array(taints))
+        }
+        tree =
+            whole.setting("status", to: nil).setting("apiVersion", to: nil).setting("spec", to: spec)
+            .setting("metadata", to: Self.addingMaps(of: whole.member("metadata"), to: .object([]))).sortedByName
+    }
+
+    /// This state, with the values that another one has in these fields.
+    func adopting(_ places: [FieldPath], from other: ObjectSettings) -> ObjectSettings {
+        var patch = JSONPatch(requiring: [], asIn: whole)
+        return ObjectSettings(metadata, whole: patch.restore(places, in: whole, to: other.whole).sortedByName)
+    }
+
+    /// The values to write over a later state. A Node keeps its present system taints, because an old one could evict Pods.
+    func target(over present: ObjectSettings) -> JSONValue {
+        guard metadata.kind == "Node" else { return whole }
+        let system = (present.whole.member("spec", "taints")?.elements ?? []).filter(Self.isSystemTaint)
+        let taints = (tree.member("spec", "taints")?.elements ?? []) + system
+        return whole.setting("spec", to: whole.member("spec")?.setting("taints", to: taints.isEmpty ? nil : .array(taints)))
+    }
+
+    /// These follow the Node's conditions, and the first one has no manager.
+    private static func isSystemTaint(_ taint: JSONValue) -> Bool {
+        let key = taint.member("key")?.scalarText ?? ""
+        return key.hasPrefix("node.kubernetes.io/") || key.hasPrefix("node.cloudprovider.kubernetes.io/")
+    }
+
+    /// Both maps always exist, so that the first label is a field of its own and not a new map, which others may add to.
+    private static func addingMaps(of metadata: JSONValue?, to base: JSONValue) -> JSONValue {
+        let annotations = JSONValue.object(metadata?.member("annotations")?.members ?? [])
+        return base.setting("labels", to: .object(metadata?.member("labels")?.members ?? []))
+            .setting("annotations", to: transientAnnotations.reduce(annotations) { $0.setting($1, to: nil) })
+    }
+
+    /// The data of a Secret is hidden in the result.
+    func changes(from old: ObjectSettings) -> [FieldChange] {
+        var changes: [FieldChange] = []
+        FieldChange.compare(old.side, side, into: &changes)
+        return changes
+    }
+
+    private var side: FieldChange.Side {
+        FieldChange.Side(actual: tree, shown: metadata.isSecret ? SecretRedaction.redact(tree) : tree)
+    }
+}
