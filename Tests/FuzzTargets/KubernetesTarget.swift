@@ -1,4 +1,5 @@
 import GoCompat
+import History
 import Kubernetes
 import OperatorText
 import Presentation
@@ -19,6 +20,7 @@ extension FuzzTarget {
         return [pod, secret, bytes(crd)].map { Records.join([$0, $0, bytes("/registry/services/specs/shop/web")]) }
     } run: { input in
         var previous: KubernetesObject?
+        var previousValue: [UInt8] = []
         for record in Records.split(input) {
             _ = ObjectKey(record)?.bytes()
             for value in [record, wrapObject(record)] {
@@ -26,7 +28,8 @@ extension FuzzTarget {
                 var output = display.lines + [display.summary]
                 if let object = KubernetesObject(value, modRevision: 1, options: .init(showsManagedFields: true)) {
                     output += [object.tree.yaml] + object.diff(from: previous ?? object)
-                    previous = object
+                    output += revertPreview(from: previousValue, to: value)
+                    (previous, previousValue) = (object, value)
                 }
                 let text = output.joined()
                 precondition(SafeText.printable(text) == text, "the output is not safe for a terminal")
@@ -35,6 +38,18 @@ extension FuzzTarget {
         }
         return previous != nil
     }
+}
+
+private func revertPreview(from old: [UInt8], to new: [UInt8]) -> [String] {
+    var log = EditLog(selection: DeletionSelection())
+    log.add(
+        KeyChange(
+            space: .v3, key: bytes("/registry/configmaps/shop/web"), index: 2, revision: 2, time: 0, user: nil, client: [],
+            action: .put,
+            before: KeyState(value: old, created: 1, modified: 1), after: KeyState(value: new, created: 1, modified: 2)))
+    guard let edit = log.edited.first.flatMap({ ObjectEdit($0) }) else { return [] }
+    _ = try? edit.patches(for: new)
+    return edit.lines(isReversed: true)
 }
 
 private func wrapObject(_ record: [UInt8]) -> [UInt8] {

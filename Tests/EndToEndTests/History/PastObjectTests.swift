@@ -64,7 +64,7 @@ struct PastObjectTests {
     }
 
     @Test(.enabled(if: ControlPlane.isAvailable, "needs kube-apiserver"))
-    func kubectlAppliesThePastOfChangedAndOfDeletedObjects() throws {
+    func revertAndKubectlApplyThePastOfChangedAndOfDeletedObjects() throws {
         let store = try RevertFixture()
         let kubernetes = try ControlPlane(in: store.testDir, store: [store.server.port])
         @discardableResult func kubectl(_ line: String) throws -> String {
@@ -85,6 +85,15 @@ struct PastObjectTests {
         let (index, before) = (try store.index(), try contents())
         try kubectl("set image -n shop deploy/a old=new")
         #expect(try kube(store, "history deployment a -n shop").text.contains("image: old -> new"))
+        let revert =
+            "\(Program.client) --endpoints 127.0.0.1:\(store.server.port) --command-timeout 60s kube revert --since \(index) -n shop --wait 0s "
+        for form in ["--yes", "--script | sh"] {
+            let run = try Run(
+                "/bin/sh", ["-c", "PATH=$PATH:/bin; " + revert + form], environment: kubernetes.runbookVariables, seconds: 120)
+            #expect(try contents() == before && run.succeeded, "\(run.text)")
+            #expect(try kubectl("get -n shop deploy/a --show-managed-fields -o jsonpath={..manager}") == "kubectl-create")
+            try kubectl("set image -n shop deploy/a old=new")
+        }
         let manifests = try ["deploy", "job", "svc", "secret"].map {
             try kube(store, "get \($0) a -n shop --show-secrets --at \(index)").text
         }

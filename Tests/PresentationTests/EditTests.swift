@@ -1,0 +1,211 @@
+import GoCompat
+import History
+import Presentation
+import Testing
+
+@testable import Kubernetes
+
+/// JSON is written with single quotes here.
+@Suite("The edits that kube changed lists and kube revert undoes")
+struct EditTests {
+    private let store = ObjectHistory()
+
+    init() { store.changes = [] }
+
+    private func put(
+        _ body: String, by managers: KeyValuePairs<String, String> = [:], at path: String = "configmaps/n/c", kind: String = "K",
+        uid: String = "u", metadata: String = ""
+    ) {
+        let entries = managers.map { "{'manager':'\($0.key)','fieldsV1':{\($0.value)}}" }.joined(separator: ",")
+        let text =
+            "{'apiVersion':'v1','kind':'\(kind)','metadata':{'uid':'\(uid)','managedFields':[\(entries)]\(metadata)},\(body)}"
+        store.write(path, text.replacing("'", with: "\""))
+    }
+
+    private func log(_ selection: DeletionSelection = DeletionSelection()) -> EditLog {
+        store.changes.reduce(into: EditLog(selection: selection)) { $0.add($1) }
+    }
+
+    private var edits: [ObjectEdit] { log().edited.compactMap { ObjectEdit($0) } }
+    private var lines: [String] { edits.flatMap { $0.lines(isReversed: false) } }
+    private var entries: [EditLog.Entry] { log().entries }
+
+    private func patches(_ earlier: ObjectEdit? = nil) throws -> ObjectEdit.Patches {
+        let edit = try #require(earlier ?? edits.first)
+        return try edit.patches(for: store.states[edit.key]?.value)
+    }
+
+    private func operations(_ patch: JSONValue?) -> [String] {
+        (patch?.elements ?? []).map { $0.members.map(\.value.line).joined(separator: " ").replacing("\"", with: "") }
+    }
+
+    @Test func statusAndTheWritesOfControllersAreLeftOut() {
+        put("'image':1,'replicas':1,'status':1")
+        put("'image':2,'replicas':2,'status':2", by: ["ci": "'f:image':{},'f:replicas':{}"])
+        put("'image':2,'replicas':5,'status':3", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
+        put("'image':3,'replicas':5,'status':4", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
+        #expect(lines == ["~ image: 1 -> 3  (by ci)"])
+    }
+
+    @Test func scalingWithoutAManagerCountsUnlessAnAutoscalerHasActed() {
+        for count in 1...2 { put("'spec':{'replicas':\(count)}") }
+        #expect(lines == ["~ spec.replicas: 1 -> 2  (by unknown)"])
+        for time in 1...2 {
+            put(
+                "'spec':{'scaleTargetRef':{'kind':'K','name':'c'}},'status':{'lastScaleTime':\(time)}",
+                at: "horizontalpodautoscalers/n/h")
+        }
+        #expect(lines.isEmpty)
+    }
+
+    @Test(arguments: [("node.kubernetes.io/not-ready", 0), ("dedicated", 1)])
+    func onlyTheTaintsOfUsersCount(key: String, count: Int) {
+        for spec in ["'taints':[{'key':'\(key)'}]", ""] { put("'spec':{\(spec)}", at: "minions/one", kind: "Node") }
+        #expect(edits.count == count)
+    }
+
+    @Test func fieldReturnsToTheLastValueOfItsController() {
+        put("'a':1,'crt':1")
+        put("'a':2,'crt':1", by: ["kubectl": "'f:a':{}"])
+        put("'a':2,'crt':2", by: ["kubectl": "'f:a':{}", "cert-manager": "'f:crt':{}"])
+        put("'a':2,'crt':3", by: ["kubectl": "'f:a':{},'f:crt':{}"])
+        #expect(lines == ["~ a: 1 -> 2  (by kubectl)", "~ crt: 2 -> 3  (by kubectl)"])
+    }
+
+    @Test func oldSystemTaintDoesNotReturn() throws {
+        for spec in ["'taints':[{'key':'a'},{'key':'node.kubernetes.io/unreachable'}]", ""] {
+            put("'spec':{\(spec)}", kind: "Node")
+        }
+        #expect(operations(try patches().values).last == "add /spec/taints [{key:a}]")
+    }
+
+    @Test func addressOfAServiceIsLeftOut() {
+        for value in 1...2 { put("'spec':{'clusterIP':'\(value)','clusterIPs':['\(value)']}", kind: "Service") }
+        #expect(edits.isEmpty)
+    }
+
+    @Test func ownedObjectCountsOnlyForKubectlOrByName() {
+        let owner = ",'ownerReferences':[{'uid':'o'}]"
+        for value in 1...2 { put("'a':\(value)", by: ["operator": "'f:a':{}"], metadata: owner) }
+        #expect(entries.isEmpty)
+        var named = DeletionSelection()
+        named.object = store.key("configmaps/n/c")
+        #expect(log(named).edited.map(\.isEdited) == [true])
+        put("'a':3", by: ["kubectl-edit": "'f:a':{}"], metadata: owner)
+        #expect(lines == ["~ a: 2 -> 3  (by kubectl-edit)"])
+    }
+
+    @Test func removalIsNotAttributedToTheManagerThatLostTheField() {
+        put("'a':1,'b':1", by: ["helm": "'f:a':{},'f:b':{}"])
+        put("'a':1", by: ["helm": "'f:a':{}"])
+        #expect(lines == ["- b: 1  (by unknown)"])
+    }
+
+    @Test(arguments: [("n", "app=web", 1), ("n", "app=typo", 1), ("n", "app=db", 0), ("other", "app=web", 0)])
+    func labelsOfEitherStateSelect(namespace: String, labels: String, count: Int) {
+        for name in ["web", "typo"] { put("'a':1", metadata: ",'labels':{'app':'\(name)'}") }
+        store.changes.removeFirst()
+        var selection = DeletionSelection()
+        (selection.namespace, selection.labels) = (namespace, LabelSelector(labels))
+        #expect(log(selection).edited.count == count)
+    }
+
+    @Test func creationsDeletionsAndEncryptedWritesAreNamed() {
+        put("'a':1")
+        store.delete("pods/n/pod", "replicasets/n/set", "deployments/n/web")
+        for text in ["a", "b"] { for path in ["secrets/n/s", "leases/n/l"] { store.write(path, "k8s:enc:aescbc:v1:k:" + text) } }
+        #expect(entries.map { $0.json.member("change")?.scalarText } == ["created", "deleted", "created", "unreadable"])
+    }
+
+    @Test func secretDataIsOnlyInThePatch() throws {
+        for text in ["PRIVATE1", "PRIVATE2"] {
+            let copy = ",'annotations':{'kubectl.kubernetes.io/last-applied-configuration':'\(text)'}"
+            put("'data':{'p':'\(text)'}", at: "secrets/n/s", kind: "Secret", metadata: copy)
+        }
+        #expect(lines.count == 1)
+        for entry in entries { #expect(!"\(entry.lines) \(entry.json.line)".contains("PRIVATE")) }
+        #expect(operations(try patches().values).count { $0.hasSuffix("PRIVATE1") } == 2)
+    }
+
+    @Test func patchIsGuardedAndFindsElementsAtTheirPresentPositions() throws {
+        put("'l':[{'name':'web','a/b':1}]")
+        put("'l':[{'name':'web','a/b':2}]")
+        let edit = edits.first
+        put("'l':[{'name':'new'},{'name':'web','a/b':2}]")
+        #expect(
+            operations(try patches(edit).values) == [
+                "test /metadata/uid u", "test /l/1/name web", "test /l/1/a~1b 2", "add /l/1/a~1b 1",
+            ])
+    }
+
+    @Test func elementsReturnInTheirOrderAndAListWithoutNamesAsAWhole() throws {
+        put("'l':[{'name':'a'},{'name':'b'},{'name':'c'}],'rules':[{'x':1},{'x':2}]")
+        put("'l':[{'name':'z'},{'name':'b'}],'rules':[{'x':2}]")
+        let expected = [
+            "test /metadata/uid u", "test /l [{name:z},{name:b}]", "test /rules [{x:2}]", "remove /l/0", "add /l/0 {name:a}",
+            "add /l/2 {name:c}", "add /rules [{x:1},{x:2}]",
+        ]
+        #expect(operations(try patches().values) == expected)
+    }
+
+    @Test func laterChangeOfAnEditedFieldOrOfTheUIDIsAConflict() {
+        for value in 1...2 { put("'a':\(value)") }
+        let edit = edits.first
+        put("'a':3")
+        #expect(throws: ObjectEdit.Conflict.changedAgain(path: "a")) { try patches(edit) }
+        put("'a':2", uid: "other")
+        #expect(throws: ObjectEdit.Conflict.replaced) { try patches(edit) }
+    }
+
+    @Test func recreatedObjectGetsTheValuesOfItsPredecessor() throws {
+        put("'a':1")
+        store.delete("configmaps/n/c")
+        put("'a':2", uid: "new")
+        #expect(operations(try patches().values) == ["test /metadata/uid new", "test /a 2", "add /a 1"])
+    }
+
+    @Test func fieldsReturnToTheirManagersEvenAfterAnInterruption() throws {
+        let original: KeyValuePairs = ["ci": "'f:d':{'.':{},'f:a':{}}"]
+        let expected = "add /metadata/managedFields [{manager:ci,fieldsType:FieldsV1,fieldsV1:{f:d:{.:{},f:a:{}}}}]"
+        put("'d':{'a':1}", by: original)
+        put("'d':{'a':2}", by: ["ci": "'f:d':{}", "kubectl": "'f:d':{'f:a':{}}"])
+        #expect(operations(try patches().managers) == ["test /metadata/uid u", "test /d/a 1", expected])
+        put("'d':{'a':1}", by: ["ci": "'f:d':{}", "etclite-revert": "'f:d':{'f:a':{}}"])
+        #expect(try patches().values == nil)
+        #expect(operations(try patches().managers).last == expected)
+        put("'d':{'a':1}", by: original)
+        #expect(try patches().managers == nil)
+    }
+
+    @Test func helmUpgradesPointToTheVersionBeforeTheFirst() {
+        let release = ",'annotations':{'meta.helm.sh/release-name':'shop','meta.helm.sh/release-namespace':'n'}"
+        put("'a':1", by: ["helm": "'f:a':{}"], metadata: release)
+        for version in 9...10 {
+            put("'a':1", at: "secrets/n/sh.helm.release.v1.shop.v\(version)")
+            put("'a':\(version)", by: ["helm": "'f:a':{}"], metadata: release)
+        }
+        #expect(edits.map { log().rollback(of: $0)?.commandText } == ["helm rollback shop 8 -n n"])
+    }
+
+    @Test func podNeedsARestartOnlyIfItMayHaveReadTheBadValues() {
+        let variables = "'spec':{'containers':[{'envFrom':[{'configMapRef':{'name':'c'}}]}]}"
+        put("'data':1")
+        put(variables, at: "pods/n/early")
+        put(
+            "'spec':{'containers':[{'volumeMounts':[{'name':'v'}]}],'volumes':[{'name':'v','configMap':{'name':'c'}}]}",
+            at: "pods/n/files")
+        put("'data':2")
+        put(variables, at: "pods/n/late")
+        put(variables.replacing("configMap", with: "secret"), at: "pods/n/other")
+        let stale = store.states.compactMap { StalePod($0.key, $0.value, edits: edits) }
+        #expect(stale.map { "\($0.key.name) \($0.reason)" }.sorted() == ["files mounted", "late readAtStart"])
+    }
+
+    @Test func historyNamesTheManagerAndShowsStatusOnRequest() throws {
+        for value in 1...2 { put("'status':\(value)", by: ["kubelet": "'f:status':{}"]) }
+        let change = try #require(store.changes.last)
+        #expect(change.objectText(.init(), showsStatus: false) == nil)
+        #expect(change.objectText(.init(), showsStatus: true)?.hasSuffix("by kubelet\n    ~ status: 1 -> 2") == true)
+        #expect(change.objectJSON(.init()).member("after", "status")?.scalarText == "2")
+    }
+}
