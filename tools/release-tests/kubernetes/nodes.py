@@ -182,6 +182,8 @@ class Cluster:
         self.kubectl("wait", "nodes", "--all", "--for", "condition=Ready", "--timeout", "10m")
 
     def start_addons(self):
+        # Without a request it starves on a busy machine, and Services keep sending clients to Pods that are gone.
+        self.kubectl("-n", "kube-system", "set", "resources", "daemonset/kube-proxy", "--requests", "cpu=100m")
         shutil.copy(self.nodes[0].root / "etc/kubernetes/admin.conf", self.shared / "provisioner.conf")
         self.kubectl("apply", "--filename", "-", input=(HERE / "addons.yaml").read_text())
         for node in self.nodes:
