@@ -82,8 +82,9 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          cat ./*/SHA256SUMS > SHA256SUMS
-          mv ./*/etclite* .
+          # Both have the same chart.
+          sort --unique ./*/SHA256SUMS > SHA256SUMS
+          for file in ./*/etclite*; do mv "$file" .; done
           sha256sum --check SHA256SUMS
           case $GITHUB_REF_NAME in *-*) candidate=true ;; *) candidate=false ;; esac
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --prerelease="$candidate" --notes 'See CHANGELOG.md.' SHA256SUMS etclite*
