@@ -293,7 +293,10 @@ final class ServerLifecycle: @unchecked Sendable {
             let bootstrap = try resolveBootstrapCluster()
             if !bootstrap.isJoining, !configuration.initialRestore.isEmpty {
                 try configuration.verifyAutoJoinFlags()
-                try InitialRestore.run(configuration, in: directory)
+                do throws(StorageError) { try InitialRestore.run(configuration, in: directory) } catch {
+                    // The usual advice is about a member's files, of which there are none.
+                    throw StartupError.fatal("--initial-restore: \(error)")
+                }
                 return try openReplica(clients, nil)
             }
             settings.member = MemberID(bootstrap.localID)
