@@ -20,6 +20,7 @@ package final class CommitMarker {
         // A run as root must not leave a file that stops the next one.
         if FileSystem.simulated == nil, access(path, W_OK) != 0 { unlink(path) }
         file = WordFile(path)
+        _ = file.open()
         // Until it hears from a leader, a restarted member knows less than its marker does.
         marked = (try? LogContents(log.connection)).map(Self.committedIndex) ?? 0
     }
@@ -27,10 +28,10 @@ package final class CommitMarker {
     /// Whether the log has entries after the marked one.
     package var isBehind: Bool { marked < log.tail.position.index }
 
-    /// Marks `LogStore.committed`. On a full disk the previous marker stays.
+    /// Marks `LogStore.committed`. On a full disk, or if the file cannot be opened, the previous marker stays.
     package func advance() throws(StorageError) {
         let index = max(min(log.committed, log.tail.position.index), log.compactionPoint.position.index)
-        guard index > marked else { return }
+        guard index > marked, file.open() else { return }
         let link = index == log.tail.position.index ? log.tail : try LogContents(log.connection).link(at: index)
         do { try file.write(Self.words(link, log.identity)) } catch .diskFull { return } catch { throw error }
         marked = index

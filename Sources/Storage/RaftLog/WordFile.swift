@@ -16,6 +16,15 @@ final class WordFile {
         }
     }
 
+    /// Creates the file if needed. Returns false, with `errno` set, if that fails.
+    func open() -> Bool {
+        if descriptor >= 0 || FileSystem.simulated != nil { return true }
+        // An operator's `touch` may have left a file of another user.
+        if FileOperations.size(path) == 0 { unlink(path) }
+        descriptor = Glibc.open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
+        return descriptor >= 0
+    }
+
     func write(_ words: [UInt64]) throws(StorageError) {
         let bytes = words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
         if let files = FileSystem.simulated {
@@ -23,10 +32,7 @@ final class WordFile {
             if code != 0 { throw FileOperations.makeError("cannot write \(path)", code) }
             return
         }
-        // An operator's `touch` may have left a file of another user.
-        if descriptor < 0, FileOperations.size(path) == 0 { unlink(path) }
-        if descriptor < 0 { descriptor = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600) }
-        let count = descriptor < 0 ? -1 : pwrite(descriptor, bytes, bytes.count, 0)
+        let count = open() ? pwrite(descriptor, bytes, bytes.count, 0) : -1
         let code = count < 0 ? errno : ENOSPC
         guard count == bytes.count else { throw FileOperations.makeError("cannot write \(path)", code) }
     }

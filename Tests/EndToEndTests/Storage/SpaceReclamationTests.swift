@@ -42,9 +42,13 @@ struct SpaceReclamationTests {
         let server = try Server(testDir("data"))
         let client = server.client()
         let value = String(repeating: "v", count: 16_000)
-        for number in 0..<1500 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
-        let busy = try server.child.bytes(of: .anonymous)
-        #expect(try eventually { try server.child.bytes(of: .anonymous) < busy - (6 << 20) }, "of \(busy) bytes")
+        // The peak, because a slow machine releases memory between two flushes too.
+        var busy = try server.child.bytes(of: .anonymous)
+        for number in 0..<1500 {
+            #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess)
+            busy = max(busy, try server.child.bytes(of: .anonymous))
+        }
+        #expect(try eventually(within: 60) { try server.child.bytes(of: .anonymous) < busy - (6 << 20) }, "of \(busy) bytes")
         #expect(try client.get("/burst/7").text.contains(value))
     }
 
