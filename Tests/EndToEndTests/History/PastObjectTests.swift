@@ -91,7 +91,9 @@ struct PastObjectTests {
             let run = try Run(
                 "/bin/sh", ["-c", "PATH=$PATH:/bin; " + revert + form], environment: kubernetes.runbookVariables, seconds: 120)
             #expect(try contents() == before && run.succeeded, "\(run.text)")
-            #expect(try kubectl("get -n shop deploy/a --show-managed-fields -o jsonpath={..manager}") == "kubectl-create")
+            let managers = try kubectl("get -n shop deploy/a --show-managed-fields -o jsonpath={..manager}").split(separator: " ")
+            // The controller has the status, once it has started.
+            #expect(managers.filter { $0 != "kube-controller-manager" } == ["kubectl-create"])
             try kubectl("set image -n shop deploy/a old=new")
         }
         let manifests = try ["deploy", "job", "svc", "secret"].map {
