@@ -100,7 +100,8 @@ struct Newcomer: Sendable {
             return .wait(reason: "all members are empty; restore one from a backup, or use --initial-cluster-state new")
         }
         if let other = answers.first(where: { $0.status != status }) {
-            return .wait(reason: "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
+            return .wait(
+                reason: "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
         }
         let founder = members.keys.min() ?? name
         return founder == name ? .found : .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")
