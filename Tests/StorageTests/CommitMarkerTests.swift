@@ -15,7 +15,7 @@ struct CommitMarkerTests {
         return try LogStore(path)
     }
 
-    /// What the marker of entry 3, of term 2, proves about a log with these terms.
+    /// The commit index that the marker of entry 3, of term 2, proves for a log with these terms.
     private func provenIndex(terms: [Term], change: (inout Data) -> Void = { _ in }) throws -> Index {
         let directory = try TemporaryDirectory()
         let source = try makeLog(directory.file("source"), terms: [1, 2, 2, 2])
