@@ -58,6 +58,7 @@ func compareBadDays(arguments []string) {
 	log.Printf("%s\nFigures are %s / etcd, and waits are seconds.", heading, server)
 	took := seconds(func() { runBadDays(outcomes, server, *parallel) })
 	fillFrame("tools/bad-days", badDaysMarkdown(heading, outcomes))
+	writeFile(filepath.Join(*outputDirectory, "bad-days.csv"), badDaysCSV(outcomes))
 
 	log.Printf("\nfinished after %.0f min; the page is %s", took/60, reportFile())
 	failed := 0

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -48,6 +49,23 @@ func TestFiguresShowGapsLagAndSilence(t *testing.T) {
 	for _, m := range clientMeasures {
 		if measured[m.name] != expected[m.name] {
 			t.Errorf("%s is %v instead of %v", m.name, measured[m.name], expected[m.name])
+		}
+	}
+}
+
+func TestReportShowsTheLossOfOneClientAndARowWithoutRuns(t *testing.T) {
+	outcomes := []*outcome{{badDay: day(crash, onLeader)}, {badDay: day(crash, onFollower)}}
+	outcomes[0].addRound(figures{"json errors": 20}, nil, 2)
+	outcomes[0].addRound(figures{"json errors": 40}, nil, 2)
+	report := badDaysMarkdown("", outcomes) + badDaysCSV(outcomes)
+	for _, expected := range []string{
+		"| crash.leader | WORSE | 0–30 / 0 |",
+		"| crash.follower | undecided | – / – |",
+		"json errors 30 (20–40) / 0. Not accepted.",
+		`crash.leader,json errors,2,"30 (20–40)","0",worse`,
+	} {
+		if !strings.Contains(report, expected) {
+			t.Errorf("%s is not in:\n%s", expected, report)
 		}
 	}
 }

@@ -109,28 +109,45 @@ func (o *outcome) String() string {
 	return line
 }
 
-func (o *outcome) cell(figure string, m measure) string {
-	if o.isWorse(ourSide, figure, m) {
-		return "**" + o.pair(figure) + "**"
-	} else if o.isWorse(theirSide, figure, m) {
-		return "*" + o.pair(figure) + "*"
+// clientRange returns the medians of the clients that fared best and worst.
+func (o *outcome) clientRange(side int, m measure) string {
+	if len(o.runs[side]) == 0 {
+		return "–"
 	}
-	return o.pair(figure)
+	var medians sample
+	for _, c := range badDayClients {
+		medians = append(medians, o.sample(side, c.name+" "+m.name).quantile(0.5))
+	}
+	best, worst := formatNumber(medians.quantile(0)), formatNumber(medians.quantile(1))
+	if best == worst {
+		return best
+	}
+	return best + "–" + worst
 }
 
-func (o *outcome) clientTable() string {
-	table := "| Client |"
-	for _, m := range clientMeasures {
-		table += " " + m.name + " |"
+func (o *outcome) csvLine(figure string, m measure) string {
+	verdict := "level"
+	if o.isWorse(ourSide, figure, m) {
+		verdict = "worse"
+	} else if o.isWorse(theirSide, figure, m) {
+		verdict = "better"
 	}
-	table += "\n|---|" + strings.Repeat("--:|", len(clientMeasures))
-	for _, c := range badDayClients {
-		table += "\n| " + c.name + " |"
-		for _, m := range clientMeasures {
-			table += " " + o.cell(c.name+" "+m.name, m) + " |"
+	ours, theirs := o.sample(ourSide, figure), o.sample(theirSide, figure)
+	return fmt.Sprintf("%s,%s,%d,%q,%q,%s\n", o.name(), figure, len(ours), ours.medianAndRange(), theirs.medianAndRange(), verdict)
+}
+
+// badDaysCSV returns every figure. They are too many for the page.
+func badDaysCSV(outcomes []*outcome) string {
+	text := "row,figure,rounds,etclite: median (range),etcd: median (range),etclite is\n"
+	for _, o := range outcomes {
+		for _, c := range badDayClients {
+			for _, m := range clientMeasures {
+				text += o.csvLine(c.name+" "+m.name, m)
+			}
 		}
+		text += o.csvLine(electionsMeasure.name, electionsMeasure)
 	}
-	return table
+	return text
 }
 
 // describeLosses returns one item for each reason.
@@ -153,14 +170,20 @@ func (o *outcome) describeLosses() (items []string) {
 }
 
 func badDaysMarkdown(heading string, outcomes []*outcome) string {
-	table, details := "| Row | etclite is | Worse figures | Better figures | Elections | Rounds |\n|---|---|--:|--:|--:|--:|\n", ""
+	table := "| Row | etclite is |"
+	for _, m := range clientMeasures {
+		table += " " + m.name + " |"
+	}
+	table += " elections |\n|---|---|" + strings.Repeat("--:|", len(clientMeasures)+1) + "\n"
 	var losses, failures []string
 	for _, o := range outcomes {
 		verdict, _ := o.verdict()
-		table += fmt.Sprintf("| [%s](#%s) | %s | %d | %d | %s | %d |\n", o.name(), strings.ReplaceAll(o.name(), ".", ""), verdict,
-			len(o.losses(ourSide)), len(o.losses(theirSide)), o.cell(electionsMeasure.name, electionsMeasure), len(o.runs[ourSide]))
-		details += fmt.Sprintf("### %s\n\n%s\n\n", o.name(), o.clientTable())
+		table += fmt.Sprintf("| %s | %s |", o.name(), verdict)
+		for _, m := range clientMeasures {
+			table += fmt.Sprintf(" %s / %s |", o.clientRange(ourSide, m), o.clientRange(theirSide, m))
+		}
+		table += fmt.Sprintf(" %s |\n", o.pair(electionsMeasure.name))
 		losses, failures = append(losses, o.describeLosses()...), append(failures, o.failures...)
 	}
-	return fmt.Sprintf("\n%s\n\n%s\n", heading, table) + section("Where etclite loses", losses) + section("Failed runs", failures) + details
+	return fmt.Sprintf("\n%s\n\n%s\n", heading, table) + section("Where etclite loses", losses) + section("Failed runs", failures)
 }
