@@ -18,7 +18,7 @@ struct Outcome: Equatable {
 func etcdctl(
     _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "",
     password: String? = nil, environment: [String: String] = [:], style: OutputStyle = .plain,
-    kubeadmDirectory: String = "/nonexistent",
+    kubeadmDirectory: String = "/nonexistent", program: String = "etcdctl",
     findTargets: @escaping @Sendable (String) throws -> [ServiceDiscovery.Target] = { _ in [] }
 ) async -> Outcome {
     let collected = Collected()
@@ -41,7 +41,7 @@ func etcdctl(
         http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()),
         kubeadm: KubeadmCertificates(directory: kubeadmDirectory), exitOnInterrupt: {},
         findTargets: { domain, _ in try findTargets(domain) })
-    let status = await CommandLineRunner(context: context).run(["/usr/bin/etcdctl"] + flags + words)
+    let status = await CommandLineRunner(context: context).run(["/usr/bin/\(program)"] + flags + words)
     return collected.outcome.withLock { outcome in
         outcome.status = status
         return outcome

@@ -10,7 +10,7 @@ struct MomentTests {
         ("0", .index(0)), ("1234", .index(1234)), ("18446744073709551615", .index(.max)), ("@567", .revision(567)),
         ("now", .latest), ("1970-01-01T01:00:10+01:00", .time(10 * second)), ("1970-01-02", .time(86_400 * second)),
         ("10m ago", .time(999_400 * second)), (" 1h 30m  ago ", .time(994_600 * second)), ("2d ago", .time(827_200 * second)),
-        ("90s", .time(999_910 * second)),
+        ("1970-01-01 00:00:10 UTC", .time(10 * second)), ("90s", .time(999_910 * second)),
     ]
 
     @Test(arguments: forms)
@@ -22,12 +22,20 @@ struct MomentTests {
     @Test(arguments: [
         "", "@", "@-1", "@+1", "-5", "+5", "ago", "10 ago", "-10m ago", "yesterday", "18446744073709551616",
         "@9223372036854775808",
-        "999999999999d ago", "9999-01-01T00:00:00Z", "2026-11-21T11:22:33", "\u{1b}[2J",
+        "999999999999d ago", "9999-01-01T00:00:00Z", "2026-11-21 11:22:33 CET", "\u{1b}[2J",
     ])
     func otherTextIsRejectedWithTheAcceptedForms(text: String) {
         let error = #expect(throws: MomentSyntaxError.self) { try Moment(parsing: text, now: Self.now) }
         #expect(error?.description.hasSuffix(Moment.syntax) == true)
         #expect(error?.description.contains("\u{1b}") == false)
+    }
+
+    /// The forms of the text log, of SQLite, and of the name of a rotated log.
+    @Test(arguments: ["1970-01-01 00:00:10.000000", "1970-01-01 00:00:10", "1970-01-01T00-00-10.000"])
+    func timeWithoutAZoneIsAcceptedOnlyWhereLocalTimeIsUTC(text: String) throws {
+        #expect(try Moment(parsing: text, now: 0, localOffset: { _ in 0 }) == .time(10 * Self.second))
+        let error = #expect(throws: MomentSyntaxError.self) { try Moment(parsing: text, now: 0, localOffset: { _ in -12_600 }) }
+        #expect(error?.description.contains("1970-01-01T00:00:10Z for UTC, or 1970-01-01T00:00:10-03:30 for") == true)
     }
 
     @Test func ageBeforeTheEarliestTimeIsClamped() throws {

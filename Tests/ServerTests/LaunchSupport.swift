@@ -55,7 +55,7 @@ struct LaunchResult {
 
     /// etcd's log line for a flag verification error.
     static func verifying(_ reason: String) -> String {
-        "E | etcdmain: error verifying flags, \(reason). See 'etcd --help'."
+        "E | etcdmain: error verifying flags, \(reason). See 'etclite --help'."
     }
 
     private static func letter(_ level: Logger.Level) -> String {

@@ -8,13 +8,16 @@ import Presentation
 enum UpgradeCommands {
     static let command = Command(
         name: "upgrade", usage: "Shows and finalizes an upgrade of etclite", argumentsUsage: "<subcommand>",
-        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API")],
+        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), InspectCommands.v3Flag],
         action: .group([
             Command(
                 name: "finalize", usage: "Switches the cluster to the new format, after which there is no rollback",
                 description: "Every member must be connected and support the format. Needs the role root, and asks first.",
+                examples: ["", "--user root --yes"],
                 flags: [Flag("yes", "y", kind: .bool, usage: "do not ask")], action: .v3(finalize)),
-            Command(name: "status", usage: "Shows the cluster's format and the release of each member", action: .v3(status)),
+            Command(
+                name: "status", usage: "Shows the cluster's format and the release of each member", examples: ["", "-w json"],
+                action: .v3(status)),
         ]))
 
     private static func connect(_ invocation: V3.Invocation) async throws -> InspectClient {

@@ -9,8 +9,8 @@ extension ProgramManual {
             lines.append(".B " + Self.escaped(line))
         }
         for section in sections.prefix(1) { lines += Self.lines(of: section) }
-        if !commands.isEmpty {
-            lines.append(".SH COMMANDS")
+        for (title, commands) in [("COMMANDS OF ETCLITE", ownCommands), ("COMMANDS", sharedCommands)] where !commands.isEmpty {
+            lines.append(".SH \(title)")
             for command in commands { lines += Self.lines(of: command, under: "") }
         }
         for (title, options) in options where !options.isEmpty {
@@ -32,6 +32,7 @@ extension ProgramManual {
         var lines = [
             ".TP", "\\fB\(escaped(fullName))\\fR" + (operands.isEmpty ? "" : " " + escaped(operands)), Self.text(command.summary),
         ]
+        if !command.examples.isEmpty { lines += [".IP", ".nf"] + command.examples.map(example) + [".fi"] }
         guard !command.options.isEmpty else { return lines }
         lines.append(".RS")
         for option in command.options { lines += Self.lines(of: option) }
@@ -48,7 +49,8 @@ extension ProgramManual {
         for paragraph in section.text {
             if section.isPreformatted {
                 lines +=
-                    [".PP", ".nf"] + paragraph.split(separator: "\n", omittingEmptySubsequences: false).map { text(String($0)) }
+                    [".PP", ".nf"]
+                    + paragraph.split(separator: "\n", omittingEmptySubsequences: false).map { example(String($0)) }
                     + [".fi"]
             } else {
                 lines += [".PP", text(paragraph)]
@@ -62,6 +64,9 @@ extension ProgramManual {
         let escaped = escaped(text)
         return escaped.hasPrefix(".") || escaped.hasPrefix("'") ? "\\&" + escaped : escaped
     }
+
+    /// Keeps the quotes straight, so that the line can be pasted into a shell.
+    private static func example(_ line: String) -> String { text(line).replacing("'", with: "\\(aq") }
 
     private static func escaped(_ text: String) -> String { text.replacing("\\", with: "\\e").replacing("-", with: "\\-") }
 }

@@ -33,10 +33,12 @@ package struct ProgramManual: Sendable {
         package var commands: [Command]
         /// The possible operand values, if known.
         package let words: [String]
+        /// Whole command lines.
+        package let examples: [String]
 
         package init(
             _ name: String, _ summary: String, operands: String = "", options: [Option] = [], commands: [Command] = [],
-            words: [String] = []
+            words: [String] = [], examples: [String] = []
         ) {
             self.name = name
             self.summary = summary
@@ -44,6 +46,7 @@ package struct ProgramManual: Sendable {
             self.options = options
             self.commands = commands
             self.words = words
+            self.examples = examples
         }
     }
 
@@ -72,13 +75,16 @@ package struct ProgramManual: Sendable {
     package let chapter: Int
     package let synopsis: [String]
     package let options: [(title: String, options: [Option])]
-    package let commands: [Command]
+    let sharedCommands: [Command]
+    /// The commands that etcd's program lacks.
+    let ownCommands: [Command]
     package let sections: [Section]
     package let seeAlso: [String]
 
     package init(
         name: String, aliases: [String] = [], summary: String, version: String, chapter: Int, synopsis: [String],
-        options: [(title: String, options: [Option])] = [], commands: [Command] = [], sections: [Section] = [],
+        options: [(title: String, options: [Option])] = [], commands: [Command] = [], ownCommands: [Command] = [],
+        sections: [Section] = [],
         seeAlso: [String] = []
     ) {
         self.name = name
@@ -88,10 +94,13 @@ package struct ProgramManual: Sendable {
         self.chapter = chapter
         self.synopsis = synopsis
         self.options = options
-        self.commands = commands
+        sharedCommands = commands
+        self.ownCommands = ownCommands
         self.sections = sections
         self.seeAlso = seeAlso
     }
+
+    package var commands: [Command] { sharedCommands + ownCommands }
 
     /// The `completion` command that every program offers.
     package static func completionCommand(_ summary: String = "print a shell completion script or the manual page") -> Command {

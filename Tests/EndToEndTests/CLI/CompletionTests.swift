@@ -99,8 +99,9 @@ struct CompletionTests {
             for arguments in [["--version"], ["--nosuch"], ["completion", "bash"]] {
                 let (one, other) = (try Run(testDir(link), arguments), try Run(program, arguments))
                 #expect(one.termination == other.termination)
-                // The client's help shows the name that it was invoked with.
-                #expect(one.text.replacing("etcdctl", with: "etclitectl") == other.text.replacing("etcdctl", with: "etclitectl"))
+                // The client's help shows the name that it was invoked with, and only under its own name its release.
+                let expected = other.text.replacing(/etclite version: .*\n| \(etclite \d.*\)/, with: "")
+                #expect(one.text.replacing("etcdctl", with: "etclitectl") == expected.replacing("etcdctl", with: "etclitectl"))
             }
         }
         let port = try Ports.free()

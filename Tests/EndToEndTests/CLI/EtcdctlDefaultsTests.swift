@@ -59,7 +59,7 @@ struct EtcdctlDefaultsTests {
             let environment = ["ETCDCTL_ETCD_VERSION": release]
             let columns = try ctl(server, "endpoint status", environment).text.components(separatedBy: ", ")
             #expect(columns.count == count && columns.firstIndex(of: "true") == isLeader, "\(columns)")
-            #expect(try ctl(server, "version", environment).text.hasSuffix("API version: \(release)\n"))
+            #expect(try ctl(server, "version", environment).text.contains("\nAPI version: \(release)\netclite version: "))
         }
     }
 

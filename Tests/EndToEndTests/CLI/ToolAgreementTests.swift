@@ -22,7 +22,7 @@ struct ToolAgreementTests {
     func bothProgramsPrintTheSameForTheSameSource(source: String) throws {
         let queries = [
             ("history", "/app/ --prefix --limit 3", "/app/"), ("history", "dir --prefix --brief --exclude dir/long", "/dir/a"),
-            ("diff", "/app/ --from @4", "/app/"), ("du", "--at @4 --v3", "/app/"), ("du", "/dir", "/dir/a"),
+            ("diff", "/app/ --prefix --from @4", "/app/"), ("du", "--at @4 --v3", "/app/"), ("du", "/dir --prefix", "/dir/a"),
         ]
         for (command, arguments, key) in queries {
             for format in ["", "-w json", "--json"] {
@@ -32,6 +32,17 @@ struct ToolAgreementTests {
                 #expect(client.text == offline.text)
             }
         }
+    }
+
+    @Test(arguments: ["history", "diff", "du"])
+    func twinCommandsDifferOnlyInTheFlagsThatChooseTheSource(command: String) throws {
+        func flags(of program: String) throws -> Set<String> {
+            let help = try run("\(program) \(command) --help").text.components(separatedBy: "GLOBAL OPTIONS")[0]
+            return Set(help.matches(of: /\n {1,8}(?:-\w, )?(--[a-z0-9-]+)/).map { String($0.1) })
+        }
+        let globalInClient = ["--json", "--write-out", "--version"]
+        let differing = try flags(of: "etcliteutl").subtracting(globalInClient).symmetricDifference(flags(of: "etclitectl"))
+        #expect(differing == ["--source", "--consistency"])
     }
 
     @Test mutating func clusterAndItsDirectoryGiveTheSameResult() throws {
@@ -79,6 +90,15 @@ struct ToolAgreementTests {
         for arguments in ["--endpoints a:1,b:1 new.db", "--endpoints a:1 clean new.db", "clean", "--user root new.db"] {
             #expect(try run("etcliteutl backup " + arguments).text.contains("Usage:"), "\(arguments)")
         }
+    }
+
+    @Test mutating func logTakesRevisionsAndTimes() throws {
+        try serveBothStores().stop()
+        let first = try run("etcliteutl log live --from @2 --to @2").text
+        try #require(first.wholeMatch(of: /.* put \/three\/a 3\n/) != nil, "\(first)")
+        #expect(try run("etcliteutl log live --since @2 --until @3").text.wholeMatch(of: /.* put \/both 3\n/) != nil)
+        let time = first.split(separator: " ")[2]
+        #expect(try run("etcliteutl log live --from \(time) --to \(time)").text == first)
     }
 
     @Test mutating func onlyOurOwnFlagsAcceptDays() throws {

@@ -67,5 +67,11 @@ struct DivergenceTests {
             try member.awaitLog("rejects clients. Start the missing members", within: 30)
             try expectRejections(from: member)
         }
+        // docs/runbooks/corrupt-alarm.md tells the correct member in this way.
+        for member in cluster.members { member.kill() }
+        let replays = try cluster.members.map {
+            try Program.etcliteutl("replay", $0.directory, "--into", $0.directory + ".replayed")
+        }
+        #expect(replays.map(\.succeeded) == [true, false], "\(replays.map(\.text))")
     }
 }

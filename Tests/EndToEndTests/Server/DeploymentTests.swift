@@ -83,7 +83,7 @@ struct DeploymentTests {
 
     @Test(arguments: [
         ("io-threads: 65", "between 1 and 64"), ("history-retention: 1w", "such as 90m or 7d"),
-        ("history-max-bytes: 10GB", "without a unit"), ("auto-heal: maybe", "true or false"),
+        ("history-max-bytes: 10X", "such as 512MiB"), ("auto-heal: maybe", "true or false"),
     ])
     func ownSettingsInAConfigFileAreReadAsFlags(line: String, advice: String) throws {
         let testDir = try TestDirectory()

@@ -19,7 +19,8 @@ struct BackupCommand: AsyncParsableCommand {
             Without a directory, downloads the backup from one member. With authentication, --user needs the role root.
             With - as the file, the backup is made and verified in TMPDIR and then written to standard output, and all messages \
             go to standard error.
-            """)
+            """
+    ).withExamples("/var/lib/etclite backup.db", "--endpoints http://192.168.0.10:2379 backup.db")
 
     @OptionGroup(title: "Connection") var connection: ConnectionOptions
 

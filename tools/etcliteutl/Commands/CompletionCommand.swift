@@ -3,7 +3,8 @@ import Manual
 
 struct CompletionCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "completion", abstract: "Print a shell completion script (bash, zsh, fish) or the manual page (man).")
+        commandName: "completion", abstract: "Print a shell completion script (bash, zsh, fish) or the manual page (man)."
+    ).withExamples("bash", "man")
 
     @Argument(help: ArgumentHelp("bash, zsh, fish or man.", valueName: "shell"))
     var shell: String

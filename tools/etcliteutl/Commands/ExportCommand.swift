@@ -9,7 +9,8 @@ struct ExportCommand: ParsableCommand {
             The source is a backup or a data directory, on which a server may be running. Revisions, leases, users, \
             roles and the authentication switch are preserved. Nothing of the v2 API is exported, because etcd snapshots cannot \
             hold it.
-            """)
+            """
+    ).withExamples("/var/lib/etclite snapshot.db", "backup.db snapshot.db")
 
     @Argument(help: ArgumentHelp("The backup file or data directory to export.", valueName: "source"))
     var source: String

@@ -12,12 +12,15 @@ struct ListCommand: ParsableCommand {
         usage: "etcliteutl ls <source> [<prefix>] [<options>]",
         discussion:
             "Prints one key per line; directories end with a slash. With -w json, prints one object per line. Only writes that are known to be committed are included."
-    )
+    ).withExamples("backup.db /config/ --long", "/var/lib/etclite /config/ --at '1h ago'")
 
     @OptionGroup var target: KeySource
 
     @Argument(help: "The v3 prefix or the v2 directory to list (default: all keys).")
     var prefix: String?
+
+    @Flag(name: .customLong("prefix"), help: "List the keys with this prefix (the default).")
+    var hasPrefixFlag = false
 
     @Option(help: Moment.help("List the keys as they were at this moment"), transform: Moment.option)
     var at: Moment?
@@ -60,7 +63,8 @@ struct GetCommand: ParsableCommand {
             Kubernetes objects are shown as YAML without Secret data, and JSON is indented. Other values are printed as they are, \
             with a newline; on a terminal, binary ones as a hexadecimal dump. With -w json, also prints the key's metadata. Only \
             writes that are known to be committed are included.
-            """)
+            """
+    ).withExamples("backup.db /config/colour", "/var/lib/etclite /config/colour --at @567 --raw")
 
     @OptionGroup var target: KeySource
 
@@ -101,7 +105,8 @@ struct HistoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "history", abstract: "Show who changed a key, when, and from which value to which.",
         usage: "etcliteutl history <source> <key> [<options>]",
-        discussion: "Prints the changes oldest first; with -w json, one object per line.")
+        discussion: "Prints the changes oldest first; with -w json, one object per line."
+    ).withExamples("/var/lib/etclite /config/colour", "/mnt/archive /config/ --prefix --since '2d ago'")
 
     @OptionGroup var target: KeySource
 
@@ -148,12 +153,16 @@ struct DiffCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "diff", abstract: "Show the keys that differ between two moments.",
         usage: "etcliteutl diff <source> [<prefix>] --from <when> [<options>]",
-        discussion: "Prints the keys in byte order; with -w json, one object per line.")
+        discussion: "Prints the keys in byte order; with -w json, one object per line."
+    ).withExamples("/var/lib/etclite /config/ --from '10m ago'", "/mnt/archive --from @100 --to @200")
 
     @OptionGroup var target: KeySource
 
     @Argument(help: "The v3 prefix or the v2 directory to compare (default: all keys).")
     var prefix: String?
+
+    @Flag(name: .customLong("prefix"), help: "Compare the keys with this prefix (the default).")
+    var hasPrefixFlag = false
 
     @Option(help: Moment.help("The earlier moment"), transform: Moment.option)
     var from: Moment
@@ -170,12 +179,16 @@ struct UsageCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "du", abstract: "Show the keys and bytes below a prefix, largest group first.",
         usage: "etcliteutl du <source> [<prefix>] [<options>]",
-        discussion: "Counts the bytes of the keys and their values, without earlier revisions.")
+        discussion: "Counts the bytes of the keys and their values, without earlier revisions."
+    ).withExamples("backup.db", "/var/lib/etclite /registry/ --depth 2")
 
     @OptionGroup var target: KeySource
 
     @Argument(help: "The v3 prefix or the v2 directory to count (default: all keys).")
     var prefix: String?
+
+    @Flag(name: .customLong("prefix"), help: "Count the keys with this prefix (the default).")
+    var hasPrefixFlag = false
 
     @Option(help: Moment.help("Count the keys as they were at this moment"), transform: Moment.option)
     var at: Moment?

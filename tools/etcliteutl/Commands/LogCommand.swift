@@ -12,7 +12,8 @@ struct LogCommand: ParsableCommand {
             Prints one entry per line: index, term, time, client, operation, key and value. After "=>" follows the outcome, if \
             it is not simply the request: a failure, or the keys that a transaction, a wider deletion or an expiry changed. \
             The listing reaches as far back as the history. With -w json, prints one object per line.
-            """)
+            """
+    ).withExamples("/var/lib/etclite --since '10m ago' --by alice", "/var/lib/etclite --from @100 --to @200")
 
     @Argument(help: "A data directory or an archive.")
     var source: String
@@ -20,39 +21,57 @@ struct LogCommand: ParsableCommand {
     @Option(help: ArgumentHelp("The timeline to list, if the archive has several.", valueName: "id"))
     var timeline: String?
 
-    @Option(help: ArgumentHelp("The first log index to show.", valueName: "index"))
-    var from: UInt64?
+    @Option(help: Moment.help("The first entry to show"), transform: Moment.option)
+    var from: Moment?
 
-    @Option(help: ArgumentHelp("The last log index to show.", valueName: "index"))
-    var to: UInt64?
+    @Option(name: [.long, .customLong("until")], help: Moment.help("The last entry to show"), transform: Moment.option)
+    var to: Moment?
 
     @Option(
         help: ArgumentHelp("Show only entries that changed v2 or v3 keys with this prefix, or tried to.", valueName: "prefix"))
     var key: String?
 
-    @Option(
-        help: ArgumentHelp("Show only entries from this time (2026-11-21T11:22:33Z) or age ('10m ago') on.", valueName: "time"),
-        transform: Moment.option)
+    @Option(help: Moment.help("Show the entries after this index or revision, or from this time on"), transform: Moment.option)
     var since: Moment?
 
     @Option(help: ArgumentHelp("Show only the requests of this user.", valueName: "name"))
     var by: String?
 
+    @OptionGroup var revisions: RevisionOptions
+
     @OptionGroup var common: CommonOptions
 
     func run() throws {
-        var listing = LogListing(
-            from: from, to: to, pathPrefix: key.map(KeyFormat.parse), user: by.map { Array($0.utf8) })
+        var listing = LogListing(pathPrefix: key.map(KeyFormat.parse), user: by.map { Array($0.utf8) })
         listing.timeline = timeline
-        if let since {
-            guard case .time(let time) = since else { throw ValidationError("--since needs a time; for a log index, use --from") }
-            listing.since = time
-        }
+        if let from { try start(&listing, at: from, skipping: 0) }
+        if let since { try start(&listing, at: since, skipping: 1) }
+        if let to, to != .latest { listing.to = try index(at: to) }
         let onNotice = { (text: String) in Output.note(SafeText.escaped(text.utf8)) }
         try listing.visit(source, progress: common.progressReporter(), onNotice: onNotice) { line in
             Output.print(common.json ? line.json.line : format(line))
             return true
         }
+    }
+
+    /// Leaves out the entries before `moment`.
+    ///
+    /// - Parameter skipping: 1 also leaves out the entry that an index or a revision names.
+    private func start(_ listing: inout LogListing, at moment: Moment, skipping: Int128) throws {
+        if case .time(let time) = moment {
+            listing.since = max(listing.since ?? .min, time)
+        } else {
+            let first = UInt64(clamping: Int128(try index(at: moment)) + skipping)
+            listing.from = max(listing.from ?? 0, first)
+        }
+    }
+
+    private func index(at moment: Moment) throws -> UInt64 {
+        // An index needs no history, so it also works in a corrupt directory.
+        if case .index(let index) = moment { return index }
+        let view = try StoreView(
+            source, timeline: timeline, scope: .changes(from: nil, to: nil), progress: common.progressReporter())
+        return try view.index(at: moment, in: revisions.space)
     }
 
     private func format(_ line: LogListing.Line) -> String {

@@ -14,7 +14,8 @@ struct PruneCommand: ParsableCommand {
             removed. Ages count back from the timeline's last entry, so its end always stays. Servers may archive meanwhile.
             The paths of the files go to standard output, one a line. With --restore-command, --dry-run is required, and prints \
             the names for the store's own tool to remove.
-            """)
+            """
+    ).withExamples("/mnt/archive --retention 30d --dry-run", "/mnt/archive --retention 36h")
 
     @Argument(help: ArgumentHelp("The archive, or one of its timeline directories.", valueName: "archive"))
     var archive: String?
@@ -58,6 +59,10 @@ struct PruneCommand: ParsableCommand {
         }
         if common.json {
             Output.print(json: ["dryRun": dryRun, "files": files, "problems": problems])
+        } else if dryRun, Output.isTerminal {
+            var short = ShortPreview()
+            for file in files { short.add("remove", key: Array(file.utf8), lines: [file]) }
+            for line in short.lines { Output.print(line) }
         } else {
             for file in files { Output.print(file) }
         }

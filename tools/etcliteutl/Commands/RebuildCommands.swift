@@ -16,7 +16,8 @@ struct ReplayCommand: ParsableCommand {
             A member without a history whose log has been compacted can be replayed only from tree.db onwards.
             Only entries that are known to be committed are applied. The new directory keeps the member's identity, log and \
             history, so the server must be stopped. With --to, it becomes the only member of a new cluster, with new IDs.
-            """)
+            """
+    ).withExamples("/var/lib/etclite --into new.etcd", "/var/lib/etclite --into new.etcd --to '1h ago'")
 
     @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
     var directory: String
@@ -76,7 +77,8 @@ struct CompactCommand: ParsableCommand {
         discussion: """
             The server must be stopped. Entries that are not known to be committed stay in the log and are not applied.
             To discard old v3 revisions, use etclitectl compaction instead.
-            """)
+            """
+    ).withExamples("/var/lib/etclite --into new.etcd", "/var/lib/etclite --into new.etcd -w json")
 
     @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
     var directory: String

@@ -23,7 +23,8 @@ struct RecordCommand: ParsableCommand {
             directory has etcd's revisions, and the other commands can read it meanwhile. A watch does not show users, roles, \
             the author of a change, or its exact time.
             With authentication, --user must be allowed to read all keys.
-            """)
+            """
+    ).withExamples("--data-dir recording --endpoints 192.168.0.10:2379", "--data-dir recording --history-max-bytes 10G")
 
     @Option(help: ArgumentHelp("The directory of the recording; it is created if needed.", valueName: "dir"))
     var dataDir: String
@@ -41,7 +42,15 @@ struct RecordCommand: ParsableCommand {
     var historyRetention = "24h"
 
     @Option(
-        help: ArgumentHelp("The size limit of the history (default: a tenth of the volume, at most 16 GiB).", valueName: "bytes"))
+        help: ArgumentHelp(
+            "The size limit of the history, such as 10G or 512MiB (default: a tenth of the volume, at most 16 GiB).",
+            valueName: "size"),
+        transform: { text in
+            guard let bytes = ByteSize.bytes(text), (1...1 << 60).contains(bytes) else {
+                throw ValidationError("expected \(ByteSize.syntax) above 0")
+            }
+            return Int(bytes)
+        })
     var historyMaxBytes: Int?
 
     @Option(help: ArgumentHelp("A directory that receives base snapshots and log segments.", valueName: "dir"))
@@ -86,7 +95,6 @@ struct RecordCommand: ParsableCommand {
         guard (HistorySettings.second...HistorySettings.maxDuration).contains(retention) else {
             throw ValidationError("--history-retention: expected at least 1s, such as 7d")
         }
-        guard (1...1 << 60).contains(historyMaxBytes ?? 1) else { throw ValidationError("--history-max-bytes is out of range") }
         settings.history = HistorySettings(retention: retention)
         (settings.history.maxBytes, settings.history.archiveDirectory) = (historyMaxBytes, archiveDir)
         return settings

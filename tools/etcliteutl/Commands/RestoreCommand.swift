@@ -26,7 +26,8 @@ struct RestoreCommand: ParsableCommand {
             the old cluster get error 401 (event index cleared). A bump makes v3 clients that have seen later revisions get \
             "compacted" and list again, instead of missing changes.
             For several members, run the command on each, with the same source, --to, --initial-cluster and token.
-            """)
+            """
+    ).withExamples("backup.db --data-dir new.etcd", "--archive /mnt/archive --to @567 --data-dir new.etcd")
 
     @Argument(
         help: ArgumentHelp("The etclite backup, etcd snapshot or etcd data directory; - for standard input.", valueName: "source")
@@ -125,7 +126,8 @@ struct RestoreCommand: ParsableCommand {
         guard let file, let dataDir else { return }
         let builder = try DirectoryBuilder(dataDir)
         let report = try StandardStreams.withInput(file, in: builder.scratch) { file in
-            try withExtendedLifetime(common.progressPrinter("verifying and restoring")) { try member().run(file, with: builder) }
+            common.startProgress("verifying and restoring")
+            return try member().run(file, with: builder)
         }
         for notice in report.notices { Output.note(notice) }
         if common.json {
@@ -155,6 +157,7 @@ struct RestoreCommand: ParsableCommand {
             archive, source: source, timeline: timeline, to: until.to, in: until.space, bump: bump)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
         if !common.json { Output.print(table: preview.table) }
+        if !common.json, let note = until.to?.indexNote(at: plan.target, in: until.space) { Output.print(note) }
         try plan.openFiles(progress: common.progressReporter())
         for notice in plan.notices { Output.note(notice) }
         if !member.otherMembers.isEmpty {

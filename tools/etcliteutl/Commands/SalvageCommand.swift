@@ -15,7 +15,8 @@ struct SalvageCommand: ParsableCommand {
             checksum, completes the keys from the history and the log, and creates the only member of a new cluster with the \
             keys, leases, users and roles of both APIs. Old revisions and events are not kept. The server must be stopped.
             Exits with status 1 if anything was lost; the new directory is created all the same.
-            """)
+            """
+    ).withExamples("/var/lib/etclite --into new.etcd", "backup.db --into new.etcd --name node-1")
 
     @Argument(help: ArgumentHelp("The corrupt data directory or backup.", valueName: "source"))
     var source: String

@@ -16,7 +16,8 @@ struct StatusCommand: ParsableCommand {
             For an archive, shows its timelines, windows and gaps.
             For several data directories, verifies each, names the best survivor after a lost quorum, and prints the commands to \
             run next. Exits with status 1 if none is usable.
-            """)
+            """
+    ).withExamples("/var/lib/etclite", "node-1.etcd node-2.etcd node-3.etcd")
 
     @Argument(help: ArgumentHelp("A data directory or an archive, or several data directories.", valueName: "dir"))
     var directories: [String]

@@ -13,7 +13,8 @@ struct UICommand: ParsableCommand {
         discussion: """
             Serves one read-only page on 127.0.0.1 until it is interrupted, and prints its address. The address contains a random \
             token. Anyone who has it and can connect to this machine's loopback interface can read every key and value.
-            """)
+            """
+    ).withExamples("/var/lib/etclite", "/mnt/archive --port 8080")
 
     @Argument(help: "A data directory, a backup file or an archive.")
     var source: String
@@ -37,6 +38,7 @@ struct UICommand: ParsableCommand {
             (limits.maxConnections, limits.maxBodyBytes) = (256, 0)
             return NIOLoopBound(Listener(responder: responder, limits: limits, loop: loop), eventLoop: loop)
         }.wait()
+        ProgressPrinter.stop()
         let requested = Int(port ?? 0)
         do {
             let bound = try loop.flatSubmit { listener.value.bind(.tcp(host: "127.0.0.1", port: requested)) }.wait()

@@ -19,7 +19,8 @@ struct VerifyCommand: ParsableCommand {
             In an archive, every page of every file is read, and each timeline is replayed from its oldest base snapshot and \
             compared with all recorded state hashes and changes. Unreadable and foreign files and gaps are problems.
             Exits with status 1 if it finds a problem.
-            """, aliases: ["check"])
+            """, aliases: ["check"]
+    ).withExamples("backup.db", "/mnt/archive --scratch-dir /var/tmp")
 
     @Argument(help: ArgumentHelp("A data directory, a backup file (- for standard input) or an archive.", valueName: "source"))
     var input: String?

@@ -42,8 +42,22 @@ struct TargetOptions: ParsableArguments {
     @Option(help: Moment.help("The moment whose state to build"), transform: Moment.option)
     var to: Moment?
 
-    @Flag(help: "Read @N in --to as a v2 index instead of a v3 revision.")
+    @OptionGroup var revisions: RevisionOptions
+
+    var space: KeySpace { revisions.space }
+}
+
+/// The store whose revisions `@N` names.
+struct RevisionOptions: ParsableArguments {
+    @Flag(help: "Read @N as a v2 index.")
     var v2 = false
+
+    @Flag(help: "Read @N as a v3 revision (the default).")
+    var v3 = false
+
+    func validate() throws {
+        if v2, v3 { throw ValidationError("give either --v2 or --v3") }
+    }
 
     var space: KeySpace { v2 ? .v2 : .v3 }
 }

@@ -4,20 +4,25 @@ import HTTPTransport
 import NIOCore
 import NIOPosix
 import OperatorText
+import Recovery
 import StorageFiles
 
 /// Resolves a command line to a command, parses its flags and runs it, or prints help.
 struct CommandLineRunner: Sendable {
-    let context: ControlContext
+    var context: ControlContext
     var isEtcdutl = false
     private var commands: [Command] { CommandTable.commands }
 
     /// - Parameter arguments: The command line, including the program name.
     /// - Returns: The exit status.
     func run(_ arguments: [String]) async -> Int32 {
-        let path = arguments.first ?? ""
-        let program = path.split(separator: "/").last.map(String.init) ?? "etclitectl"
-        let words = Array(arguments.dropFirst())
+        var named = self
+        named.context.program = ProgramName(path: arguments.first ?? "")
+        return await named.run(words: Array(arguments.dropFirst()))
+    }
+
+    private func run(words: [String]) async -> Int32 {
+        let program = context.program
         do {
             var context = context
             if isEtcdutl {
@@ -53,11 +58,11 @@ struct CommandLineRunner: Sendable {
 
     private func dispatch(_ words: [String], help: HelpText) async throws {
         let globalFlags = GlobalOptions.flags + Self.programFlags
-        let page = help.application(commands: commands + context.extraCommands, flags: globalFlags)
+        let page = help.application(commands: commands, own: context.extraCommands, flags: globalFlags)
         let global = try showingUsage(page, after: ".") { try FlagParser(flags: globalFlags).parse(words) }
         if global.bool("help") { return context.console.out(page) }
         if global.bool("version") {
-            return context.console.out("etcdctl version: \(HelpText.version)\nAPI version: 2\n")
+            return context.console.out("etcdctl version: \(HelpText.version)\nAPI version: 2\n" + context.program.releaseLine)
         }
         try await run(oneOf: commands, prefix: "", words: global.arguments, page: page, global: global, help: help)
     }
@@ -69,7 +74,8 @@ struct CommandLineRunner: Sendable {
         let isHelp = words.first == "help" || words.first == "h"
         guard let name = words.dropFirst(isHelp ? 1 : 0).first else { return context.console.out(page) }
         guard let command = commands.first(where: { $0.name == name }) else {
-            throw CommandError(lines: "No help topic for '\(name)'", status: CommandError.noSuchCommand)
+            let hint = prefix.isEmpty ? context.program.hint(forUnknown: name) : ""
+            throw CommandError(lines: "No help topic for '\(name)'" + hint, status: CommandError.noSuchCommand)
         }
         if isHelp { return context.console.out(help.command(prefix + name, command)) }
         try await run(command, path: prefix + name, words: Array(words.dropFirst()), global: global, help: help)
@@ -135,5 +141,6 @@ package func runControlClient(
         console: .standard(style: isCalledEtcdctl ? .plain : OutputStyle(of: STDOUT_FILENO, environment: environment)),
         http: HTTPClient(eventLoop: loop),
         exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: Interrupt.wait)
+    defer { ProgressPrinter.stop() }
     return await CommandLineRunner(context: context, isEtcdutl: asEtcdutl).run(arguments)
 }

@@ -7,6 +7,7 @@ struct ControlContext: Sendable {
     /// The commands that etcdctl lacks. They are parsed like those of API 3, whatever `ETCDCTL_API` says.
     let extraCommands: [Command]
     var environment: [String: String]
+    var program = ProgramName(path: "etclitectl")
     /// False if API 3 was chosen without `ETCDCTL_API`.
     var isAPIExplicit = true
     let console: Console

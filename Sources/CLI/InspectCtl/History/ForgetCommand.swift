@@ -4,6 +4,7 @@ import History
 import InspectProto
 import OperatorText
 import Presentation
+import Recovery
 
 /// `etclitectl forget`: shows what goes and what remains, asks, and waits for the members. See "Erasing a secret" in docs/history.md.
 struct ForgetCommand {
@@ -17,6 +18,7 @@ struct ForgetCommand {
 
             The exit status is 1 unless every member has finished.
             """,
+        examples: ["--before '1h ago'", "--before now --wait 30m"],
         flags: [
             Flag("before", kind: .string(), usage: "erase the changes up to this moment (required)"),
             Flag(
@@ -24,6 +26,7 @@ struct ForgetCommand {
                 usage: "how long to wait for the members"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API, and read @N as a v2 index"),
+            InspectCommands.v3Flag,
         ], action: .v3(run))
 
     /// The time that a member gets for a response follows `--wait`, within these bounds.
@@ -52,6 +55,7 @@ struct ForgetCommand {
         let command = ForgetCommand(
             client: client, console: invocation.console, origin: first.origin,
             endpoints: [endpoint] + client.otherEndpoints(than: endpoint, first.origin))
+        ProgressPrinter.report("waiting for the members")
         let (statuses, problems) = await command.askMembers()
         command.printPreview(position, statuses, compacted: first.status.compactedRevision)
         command.printProblems(problems)

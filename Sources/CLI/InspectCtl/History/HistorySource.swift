@@ -24,9 +24,10 @@ protocol HistorySource: AnyObject {
     func require(after start: UInt64, upTo end: UInt64) async throws
     /// Throws if a query for all that is retained would mislead, because the history is turned off or unreadable.
     func requireUsableHistory(hasFoundChanges: Bool) throws
-    /// Passes the changes of the entries after `start` and up to `end` to `body`, until it returns false.
+    /// Passes the matching changes of the entries after `start` and up to `end` to `body`, until it returns false.
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: (KeyChange) -> Bool
+        of keys: KeySelection, matching filter: ChangeFilter, after start: UInt64, upTo end: UInt64, pageSize: Int?,
+        _ body: (KeyChange) -> Bool
     ) async throws
     /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
     /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
@@ -41,6 +42,10 @@ protocol HistorySource: AnyObject {
 extension HistorySource {
     func pause() {}
     func requireUsableHistory(hasFoundChanges: Bool) {}
+
+    func reportProgress(at index: UInt64, after start: UInt64, upTo end: UInt64) {
+        ProgressPrinter.report("reading entries", max(index, start) - start, max(end, start) - start)
+    }
 
     func isInFuture(_ moment: Moment) -> Bool {
         guard case .time(let time) = moment, moment != .latest else { return false }
@@ -68,7 +73,7 @@ extension HistorySource {
     }
 
     func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Void) async throws {
-        try await visitChanges(of: keys, after: start, upTo: end, pageSize: nil) {
+        try await visitChanges(of: keys, matching: ChangeFilter(), after: start, upTo: end, pageSize: nil) {
             body($0)
             return true
         }
@@ -93,6 +98,7 @@ extension V3.Invocation {
         Flag(
             "source", kind: .string(), usage: "read the past from this data directory, backup or archive instead of the cluster"),
         Flag("timeline", kind: .string(), usage: "the timeline to read, if the archive in --source has several"),
+        InspectCommands.progressFlag,
     ]
 
     /// Nil without `--source`.
@@ -103,7 +109,8 @@ extension V3.Invocation {
         }
         return FileSource(
             flags.string("source"), timeline: flags.given.contains("timeline") ? flags.string("timeline") : nil,
-            space: KeySpace.allCases.first { flags.bool($0.name) }, errorLine: console.errorLine)
+            space: KeySpace.allCases.first { flags.bool($0.name) }, progress: ProgressPrinter.report,
+            errorLine: console.errorLine)
     }
 
     /// Opens the v3 keys of `--source` for `revert` or `kube`; nil without that flag.

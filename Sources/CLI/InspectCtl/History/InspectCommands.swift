@@ -13,6 +13,8 @@ package enum InspectCommands {
         UpgradeCommands.command,
     ]
 
+    static let progressFlag = Flag("progress", kind: .bool, usage: "report progress even if standard error is not a terminal")
+    static let v3Flag = Flag("v3", kind: .bool, usage: "use the v3 API (the default)")
     private static let storeFlags =
         V3.Invocation.sourceFlags + [
             Flag("v2", kind: .bool, usage: "use the v2 keys, where a prefix names a directory"),
@@ -29,6 +31,7 @@ package enum InspectCommands {
 
             <when> is \(Moment.syntax).
             """,
+        examples: ["/config/colour", "/config/ --prefix --since '1h ago' --by alice"],
         flags: [
             Flag("prefix", kind: .bool, usage: "show all keys with this prefix"),
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
@@ -47,6 +50,7 @@ package enum InspectCommands {
 
             <when> is \(Moment.syntax).
             """,
+        examples: ["/config/ --from '10m ago'", "--from @100 --to @200"],
         flags: [
             Flag("from", kind: .string(), usage: "the earlier moment (required)"),
             Flag("to", kind: .string(), usage: "the later moment, instead of the present"),
@@ -60,6 +64,7 @@ package enum InspectCommands {
 
             <when> is \(Moment.syntax).
             """,
+        examples: ["/registry/ --depth 2", "--source /var/lib/etclite --at '2h ago'"],
         flags: [
             Flag("at", kind: .string(), usage: "with --source, count the keys as they were at <when>"),
             Flag("depth", kind: .number(default: 1), usage: "the number of path components after the prefix that name a group"),
@@ -69,16 +74,19 @@ package enum InspectCommands {
     private static let top = Command(
         name: "top", usage: "Shows the busiest prefixes and clients", argumentsUsage: "[options]",
         description: "Counts the reads and writes of both APIs on all members for a few seconds. Needs the role root.",
+        examples: ["", "--duration 30s --depth 3"],
         flags: [
             Flag("duration", kind: .duration(default: 3_000_000_000, text: "3s", allowsDays: true), usage: "how long to count"),
             Flag("depth", kind: .number(default: 2), usage: "the number of directories that name a prefix"),
             Flag("limit", kind: .number(default: 20), usage: "the number of prefixes and of clients to list"),
             Flag("v2", kind: .bool, usage: "count only the requests of the v2 API"),
+            Flag("v3", kind: .bool, usage: "count only the requests of the v3 API"),
         ], action: .v3(TopCommand.run))
 
     private static let status = Command(
         name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
-        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), consistency],
+        examples: ["", "--consistency s -w json"],
+        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), v3Flag, consistency, progressFlag],
         action: .v3(printStatus))
 
     @Sendable private static func printHistory(_ invocation: V3.Invocation) async throws {
@@ -111,9 +119,6 @@ package enum InspectCommands {
     private static func query(_ invocation: V3.Invocation, isPrefix: Bool = true) throws -> KeyQuery {
         guard invocation.arguments.count <= 1 else {
             throw CommandError(usage: "expected one key or prefix; quote a moment such as '10m ago'")
-        }
-        guard !invocation.flags.bool("v2") || !invocation.flags.bool("v3") else {
-            throw CommandError(usage: "give either --v2 or --v3")
         }
         return try KeyQuery(
             KeyArgument(invocation.arguments.first ?? "", isPrefix: isPrefix),

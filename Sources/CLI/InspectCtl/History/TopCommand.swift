@@ -3,6 +3,7 @@ import GoCompat
 import History
 import InspectProto
 import Presentation
+import Recovery
 
 /// `etclitectl top`. See "Space and load" in docs/history.md.
 enum TopCommand {
@@ -12,9 +13,11 @@ enum TopCommand {
         guard (1...Inspect.maxSampleMilliseconds).contains(milliseconds), invocation.arguments.isEmpty else {
             throw CommandError(usage: "top takes no argument, and a --duration from 1ms to 10m")
         }
+        ProgressPrinter.report("counting requests")
         let samples = try await sample(invocation, milliseconds: milliseconds)
+        let space = KeySpace.allCases.first { invocation.flags.bool($0.name) }
         func busiest(_ rows: [Inspect.Traffic.Row]) -> TrafficTable {
-            let wanted = rows.filter { invocation.keySpace == .v3 || $0.name.api == KeySpace.v2.rawValue }
+            let wanted = rows.filter { space == nil || $0.name.api == space?.rawValue }
             return TrafficTable(rows: Inspect.Traffic.busiest(limit, of: wanted), milliseconds: milliseconds)
         }
         let (prefixes, clients) = (busiest(samples.flatMap(\.prefixes)), busiest(samples.flatMap(\.clients)))

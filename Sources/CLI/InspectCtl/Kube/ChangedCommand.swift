@@ -13,6 +13,7 @@ enum ChangedCommand {
             Leaves out status, heartbeats and what controllers derive. With -w json, one object per line.
             <when> is \(Moment.syntax).
             """,
+        examples: ["--since '1h ago'", "-n shop -l app=web"],
         flags: [
             Flag("since", kind: .string(), usage: "list the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "list the changes up to <when>"), KubeCommands.selectorFlag,
@@ -24,7 +25,6 @@ enum ChangedCommand {
         let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
         let reader = try await DeletionReader(invocation)
         let log = try await reader.readEdits()
-        let objects = log.edited
         let entries = log.entries
         for entry in entries { console.line(isJSON ? entry.json.line : entry.lines.joined(separator: "\n")) }
         if entries.isEmpty {
@@ -34,6 +34,7 @@ enum ChangedCommand {
         console.errorLine(reader.coverage)
         guard !isJSON else { return }
 
+        let objects = log.edited
         if objects.contains(where: { $0.deletion != nil }) { console.line("For the deletions, see `etclitectl kube deleted`.") }
         let edits = objects.compactMap { ObjectEdit($0) }.filter { !$0.fields.isEmpty }
         for rollback in Set(edits.compactMap { log.rollback(of: $0)?.commandText }).sorted() {

@@ -15,6 +15,7 @@ enum DeletedCommand {
             Prints the bursts oldest first, without the routine turnover of Pods and Jobs. With -w json, one object per line.
             <when> is \(Moment.syntax).
             """,
+        examples: ["--since '1h ago'", "-n shop -l app=web"],
         flags: [
             Flag("since", kind: .string(), usage: "list the deletions after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "list the deletions that began up to <when>"), KubeCommands.selectorFlag,

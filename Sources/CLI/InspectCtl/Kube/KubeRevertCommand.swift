@@ -3,6 +3,7 @@ import GoCompat
 import History
 import Kubernetes
 import Presentation
+import Recovery
 
 /// `etclitectl kube revert`: shows a preview, asks, patches, and checks the outcome. See docs/kube-revert.md.
 struct KubeRevertCommand {
@@ -14,6 +15,7 @@ struct KubeRevertCommand {
             The exit status is 0 only if the values are back and have stayed. `etclitectl kube changed` lists the changes.
             <when> is \(Moment.syntax).
             """,
+        examples: ["-n shop --since '10m ago' --dry-run", "deployment web -n shop --since @567"],
         flags: [
             Flag("since", kind: .string(), usage: "undo the changes after <when>"),
             Flag("until", kind: .string(), usage: "undo only those up to <when>"), KubeCommands.selectorFlag,
@@ -80,6 +82,12 @@ struct KubeRevertCommand {
             let lines = ["no selected object has a changed field. " + reader.coverage] + leftAlone
             throw CommandError(v3: (lines + ["Check the selection with `etclitectl kube changed`"]).joined(separator: "\n"))
         }
+        // When "--since 10m" is repeated, it may begin after the bad change, but before its repair.
+        if case .time = try invocation.moment("since"), run.active.contains(where: \.edit.undoesRevert) {
+            throw CommandError(
+                v3: "this would replace values that an earlier revert has put back. To repeat that revert, use the command that "
+                    + "it printed. To replace them, run: " + reader.revertCommand(for: objects))
+        }
     }
 
     private func execute() async throws {
@@ -108,10 +116,11 @@ struct KubeRevertCommand {
         try await awaitOutcome()
         say(await restartAdvice())
         guard failures.isEmpty else {
-            let retry = "Once the cause is gone, run the command again"
+            let retry = "Once the cause is gone, run: " + reader.revertCommand(for: objects)
             throw CommandError(v3: (["not all values are back:"] + failures + [retry]).joined(separator: "\n"))
         }
-        say(["Done: the values of \(run.items.map(\.key).countsText) are back."])
+        let limit = reader.isStartRetained ? "" : " as they were at the start of the history, which is later than --since"
+        say(["Done: the values of \(run.items.map(\.key).countsText) are back\(limit)."])
     }
 
     private func printScript() async {
@@ -122,6 +131,7 @@ struct KubeRevertCommand {
     private func awaitOutcome() async throws {
         guard run.active.contains(where: { !$0.edit.fields.isEmpty }) else { return }
         say(["Checking for \(wait.components.seconds) s that the values stay."])
+        ProgressPrinter.report("checking")
         let start = ContinuousClock.now
         repeat {
             try await Task.sleep(for: min(wait, .seconds(1)))
@@ -134,8 +144,25 @@ struct KubeRevertCommand {
     }
 
     private var preview: [String] {
-        ["Preview: \(pendingCount) to patch, of \(run.items.map(\.key).countsText)."] + run.items.flatMap(\.preview) + leftAlone
+        ["Preview: \(pendingCount) to patch, of \(run.items.map(\.key).countsText)."] + itemLines + leftAlone
             + [reader.coverage] + gaps
+    }
+
+    private var itemLines: [String] {
+        // A script has no --dry-run that would show the rest.
+        guard isJSON ? console.isErrorTerminal : console.isTerminal, !flags.bool("script") else {
+            return run.items.flatMap(\.preview)
+        }
+        var short = ShortPreview()
+        for item in run.items {
+            if item.problem == nil {
+                let action = item.status == .revert ? "patch" : "leave unchanged"
+                short.add(action, key: item.key.bytes(prefix: reader.prefix), lines: item.preview)
+            } else {
+                short.addWarning(item.preview)
+            }
+        }
+        return short.lines
     }
 
     private var leftAlone: [String] {

@@ -22,6 +22,7 @@ enum ObjectCommands {
 
             <when> is \(Moment.syntax).
             """,
+        examples: ["deployment web -n shop --at '1h ago'", "secret db -n shop --show-secrets -o json"],
         flags: [
             Flag("at", kind: .string(), usage: "print the object at <when>, instead of its last state"),
             Flag("full", kind: .bool, usage: "keep the status, the owners, and the metadata that the server sets"),
@@ -34,6 +35,7 @@ enum ObjectCommands {
 
             <when> is \(Moment.syntax).
             """,
+        examples: ["deployment web -n shop", "node worker-1 --since '1h ago' --show-status"],
         flags: [
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "show the changes up to <when>"),

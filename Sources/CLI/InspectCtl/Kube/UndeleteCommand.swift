@@ -4,6 +4,7 @@ import GoCompat
 import History
 import Kubernetes
 import Presentation
+import Recovery
 
 /// `etclitectl kube undelete`: shows a preview, asks, writes, and checks the outcome. See docs/undelete.md.
 final class UndeleteCommand {
@@ -16,6 +17,7 @@ final class UndeleteCommand {
             and the workloads have their Pods again. `etclitectl kube deleted` prints the command for each accident.
             <when> is \(Moment.syntax).
             """,
+        examples: ["-n shop --since '10m ago' --dry-run", "deployment web -n shop"],
         flags: [
             Flag("since", kind: .string(), usage: "undo the deletions that began after <when>"),
             Flag("until", kind: .string(), usage: "undo only those that began up to <when>; of a named object, the last of them"),
@@ -56,7 +58,10 @@ final class UndeleteCommand {
     private var isFollowing: Bool {
         reader.selection.object == nil && reader.selection.followsBurst && accident.deletions.areRecent
     }
-    private var report: UndeleteReport { UndeleteReport(accident: accident, reader: reader, run: run) }
+    private var report: UndeleteReport {
+        UndeleteReport(
+            accident: accident, reader: reader, run: run, isForTerminal: isJSON ? console.isErrorTerminal : console.isTerminal)
+    }
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws { try await UndeleteCommand(invocation).execute() }
 
@@ -94,6 +99,7 @@ final class UndeleteCommand {
         var options = UndeletePlan.Options()
         options.isForced = flags.bool("force")
         options.assumesReadable = flags.bool("assume-readable")
+        ProgressPrinter.report("comparing objects")
         run = try await UndeleteRun(accident, from: reader.log, cluster, options: options, console: invocation.console)
     }
 
@@ -248,6 +254,7 @@ final class UndeleteCommand {
 
             if schedule.mayWrite(at: now) {
                 _ = try await confirmNewWrites()
+                ProgressPrinter.report("writing objects")
                 try await run.write()
                 if run.revisions.count > writeCount {
                     if writeCount == 0 {
@@ -273,6 +280,7 @@ final class UndeleteCommand {
                 if !waiting.isSubset(of: announced) { say(["Waiting for the Pods of \(waiting.countsText)."]) }
                 announced.formUnion(waiting)
             }
+            ProgressPrinter.report("waiting for Kubernetes")
             try await Task.sleep(for: .seconds(1))
         }
     }

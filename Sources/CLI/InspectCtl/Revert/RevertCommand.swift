@@ -3,6 +3,7 @@ import GoCompat
 import History
 import OperatorText
 import Presentation
+import Recovery
 
 /// `etclitectl revert`: shows a preview, asks, and undoes changes. See "Undoing changes" in docs/history.md.
 final class RevertCommand {
@@ -19,6 +20,7 @@ final class RevertCommand {
             With --source, the changes are read from files, and the cluster may be etcd. A backup needs no --to: the keys that the
             cluster lacks come back, and all other differences are conflicts.
             """,
+        examples: ["/config/ --to '10m ago' --dry-run", "/config/colour --exact --to @567"],
         flags: [
             Flag("to", kind: .string(), usage: "the moment to go back to (required, unless --source is a backup)"),
             Flag("until", kind: .string(), usage: "undo only the changes up to this moment (default: the moment of the preview)"),
@@ -32,6 +34,7 @@ final class RevertCommand {
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
+            InspectCommands.v3Flag,
             KubeCommands.prefixFlag, FileHistory.otherClusterFlag,
         ] + V3.Invocation.sourceFlags, action: .v3(run))
 
@@ -162,8 +165,10 @@ final class RevertCommand {
         let (isJSON, isDryRun) = (try invocation.printsJSON(), flags.bool("dry-run"))
         var writer = makeWriter()
         if isJSON, isDryRun { return try await printJSON { try await pass.preview(plan, &writer, report: $0) } }
+        var total: UInt64?
         if !isJSON || !flags.bool("yes") {
-            let preview = try await printPreview(&writer) { [console] in isJSON ? console.err($0) : console.out($0) }
+            let preview = try await printPreview(&writer, toStandardError: isJSON)
+            total = preview.count
             if isDryRun { return }
             guard preview[.planned] > 0 else {
                 if isJSON { try await printJSON { try await pass.preview(plan, &writer, report: $0) } }
@@ -174,12 +179,13 @@ final class RevertCommand {
                 throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
             }
         }
+        ProgressPrinter.report("saving the old values")
         let saved = if let plan { plan } else { try await RevertPlan.save(pass.source, to: to, until: until) }
         plan = saved
         history.pause()
         console.errorLine("If this is interrupted, finish it with the same credentials and: \(resumeCommand)")
         writer = makeWriter()
-        let report = RevertReport(isJSON ? .json : .result, print: console.out)
+        let report = RevertReport(isJSON ? .json : .result, stage: "reverting keys", total: total, print: console.out)
         do {
             if isJSON {
                 try await printJSON(report) { try await pass.write(saved, &writer, report: $0) }
@@ -228,15 +234,16 @@ final class RevertCommand {
         if isNeeded || !plan.remove() { console.errorLine("The old values stay in \(plan.path). Remove it when you are done.") }
     }
 
-    private func printPreview(_ writer: inout some RevertWriter, to print: @escaping (String) -> Void) async throws
-        -> RevertReport
-    {
+    private func printPreview(_ writer: inout some RevertWriter, toStandardError: Bool) async throws -> RevertReport {
+        let print = toStandardError ? console.err : console.out
+        let isTerminal = toStandardError ? console.isErrorTerminal : console.isTerminal
         print(
             pass.source.isBackup
                 ? "Comparing the cluster with the backup of \(to.text).\n"
                 : "Undoing the \(history.space.name) changes after \(to.text), up to \(until.text).\n")
-        let report = RevertReport(.preview, print: print)
+        let report = RevertReport(isTerminal ? .shortPreview : .preview, print: print)
         try await pass.preview(plan, &writer, report: report)
+        for line in report.shortPreview.lines { print(line + "\n") }
         print(
             (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ") + report.summary
                 + ".\n")
@@ -246,6 +253,8 @@ final class RevertCommand {
                 "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n")
         }
         if history.isFiltered { print("Keys that you may not read are left out.\n") }
+        // With a plan, an earlier revert has chosen the index.
+        if plan == nil, let note = try invocation.moment("to")?.indexNote(at: to, in: history.space) { print(note + "\n") }
         return report
     }
 

@@ -23,7 +23,7 @@ struct CronSchedule {
         else { return "it will run at once if it has missed a run" }
         let last = (tree.member("status", "lastScheduleTime") ?? tree.member("metadata", "creationTimestamp"))?.scalarText
         let limit = min(spec.member("startingDeadlineSeconds")?.count ?? .max, 366 * 86_400)
-        let start = max((last.flatMap(RFC3339.nanoseconds) ?? 0) / 1_000_000_000, now - Int64(limit))
+        let start = max((last.flatMap(RFC3339.nanoseconds(parsing:)) ?? 0) / 1_000_000_000, now - Int64(limit))
         return stride(from: now - now % 60, to: start, by: -60).contains(where: schedule.matches)
             ? "it has missed a run, and will run at once" : nil
     }

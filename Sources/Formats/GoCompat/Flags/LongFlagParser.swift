@@ -78,6 +78,7 @@ package struct LongFlagParser: Sendable {
                 case .bool, .boolDefaultTrue: "strconv.ParseBool: parsing \"\(text)\": invalid syntax"
                 case .int, .number:
                     "strconv.ParseInt: parsing \"\(text)\": \(error.text.hasSuffix("range") ? "value out of range" : "invalid syntax")"
+                case .duration(_, let example, allowsDays: true): "expected a duration with a unit, such as \(example)"
                 case .duration: "time: invalid duration \"\(text)\""
                 case .string, .strings: error.text
                 }

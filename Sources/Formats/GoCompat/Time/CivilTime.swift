@@ -22,6 +22,14 @@ package struct CivilTime: Equatable, Sendable {
         weekday = Int(fields.tm_wday)
     }
 
+    /// The seconds by which this machine's time zone is ahead of UTC at a time, which is in nanoseconds since 1970.
+    package static func localOffset(at time: Int64) -> Int {
+        var seconds = time_t(time / 1_000_000_000)
+        var fields = tm()
+        localtime_r(&seconds, &fields)
+        return fields.tm_gmtoff
+    }
+
     /// The format of the `Date` header (RFC 9110 §5.6.7): `Mon, 02 Jan 2006 15:04:05 GMT`.
     package var httpDate: String {
         let weekdays = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]

@@ -90,6 +90,14 @@ package struct RFC3339: Sendable {
         return Int64(exactly: seconds * 1_000_000_000 + Int128(nanoseconds))
     }
 
+    /// Parses a time without a zone as UTC. It may have dashes for colons, as in a file name: `2026-11-21T11-22-33.123`.
+    package static func nanoseconds(parsingWithoutZone text: String) -> Int64? {
+        let date = text.prefix("2006-01-02T15".count)
+        var clock = Array(text.dropFirst(date.count))
+        for position in clock.indices where clock[position] == "-" { clock[position] = ":" }
+        return nanoseconds(parsing: String(date) + String(clock) + "Z")
+    }
+
     /// Reads exactly `count` digits.
     private static func number(_ count: Int, _ rest: inout ArraySlice<UInt8>) -> Int32? {
         let digits = rest.prefix(count)

@@ -37,7 +37,7 @@ struct ArgumentReader {
             notices.append(.ignoredFlag(name))
             return
         }
-        if let problem = OptionValue.validationError(value, option.kind) {
+        if let problem = option.validationError(value) {
             throw .invalid(value, for: name, isBool: option.kind == .boolean, reason: problem)
         }
         if option.name != OptionTable.withoutPrefix(name) {

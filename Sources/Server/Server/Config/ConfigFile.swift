@@ -150,17 +150,8 @@ struct ConfigFile {
     /// Reads the value of one of etclite's own options as its flag would. etcd's YAML types and messages do not bind those.
     private func flagValue(_ node: YAMLNode, of option: Option) throws(StartupError) -> String {
         if let text = node.scalar?.string, OptionValue.validationError(text, option.kind) == nil { return text }
-        let expected =
-            switch option.kind {
-            case .boolean: "true or false"
-            case .unsigned, .signed: "a whole number without a unit"
-            case .duration: "a duration in s, m or h, such as 90m"
-            case .durationWithDays: "a duration in s, m, h or d, such as 90m or 7d"
-            case .choice(let choices): choices.joined(separator: " or ")
-            default: "a single value"
-            }
         let shown = node.scalar.map { " " + GoFormat.quoted($0.string) } ?? ""
-        throw .verification("invalid value\(shown) for \(option.name) in the config file. Use \(expected)")
+        throw .verification("invalid value\(shown) for \(option.name) in the config file. Use \(option.syntax)")
     }
 
     /// Converts a node to its command-line form. As in etcd, the YAML type must match the option's.
@@ -191,7 +182,7 @@ struct ConfigFile {
                 throw wrongType(node, target)
             }
             return value ? "true" : "false"
-        case .unsigned, .signed:
+        case .unsigned, .signed, .milliseconds, .size:
             guard jsonType(node) == "number" else { throw wrongType(node, target) }
             guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
             return text
@@ -227,6 +218,7 @@ struct ConfigFile {
         switch kind {
         case .boolean: "bool"
         case .unsigned(let type): type.rawValue
+        case .milliseconds, .size: "uint64"
         case .signed: "int64"
         case .duration, .durationWithDays: "time.Duration"
         case .list: "[]string"

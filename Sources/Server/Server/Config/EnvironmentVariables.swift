@@ -69,7 +69,7 @@ struct EnvironmentVariables {
                 label: "pkg/flags")
             return
         }
-        if let problem = OptionValue.validationError(value, option.kind) {
+        if let problem = option.validationError(value) {
             throw .verification("invalid value \(GoFormat.quoted(value)) for \(variable): \(problem)")
         }
         if settings.isGiven(option.name), settings.text(option.name) != value {

@@ -164,7 +164,7 @@ private struct LaunchAttempt {
         case .usage(let text):
             return .exit(code: 2, stdout: "", stderr: stderr + text + "\n" + HelpText.usage)
         case .verification(let reason, let further):
-            let messages = ["error verifying flags, \(reason). See 'etcd --help'."] + further
+            let messages = ["error verifying flags, \(reason). See 'etclite --help'."] + further
             stderr += lines(messages.map { StartupLogEvent(.error, "etcdmain", $0) })
         case .plain(let text):
             stderr += text + "\n"

@@ -12,6 +12,10 @@ struct Option: Sendable {
         case duration
         /// A duration that may also have the unit `d`, for etclite's own flags.
         case durationWithDays
+        /// A number of milliseconds, or a `durationWithDays`.
+        case milliseconds
+        /// A number of bytes, or a `ByteSize`.
+        case size
         /// Comma separated `scheme://host:port`.
         case urls
         /// `*`, or comma separated URLs (`--cors`).
@@ -72,6 +76,24 @@ struct Option: Sendable {
 
     /// `variable`, and the same for the prefixed name.
     var variables: [String] { [variable] + (acceptsPrefix ? ["ETCD_EXPERIMENTAL" + variable.dropFirst(4)] : []) }
+
+    /// Describes the valid values of one of etclite's own options.
+    var syntax: String {
+        switch kind {
+        case .boolean: "true or false"
+        case .unsigned, .signed: "a whole number, such as \(defaultValue)"
+        case .durationWithDays: "a duration in s, m, h or d, such as 90m or 7d"
+        case .milliseconds: "a duration such as 30s or 5m, or a number of milliseconds"
+        case .size: ByteSize.syntax
+        case .choice(let choices): choices.joined(separator: " or ")
+        default: "a single value"
+        }
+    }
+
+    /// The reason why a flag or a variable cannot have this value. etcd's options keep etcd's message.
+    func validationError(_ text: String) -> String? {
+        OptionValue.validationError(text, kind).map { OptionTable.ownNames.contains(name) ? "expected \(syntax)" : $0 }
+    }
 
     /// Whether `text` has a different effect than omitting the option.
     func differsFromDefault(value text: String) -> Bool {

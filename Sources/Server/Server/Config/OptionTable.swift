@@ -173,8 +173,9 @@ enum OptionTable {
             "Time, such as 90m or 7d, for which every change is kept with its old and new value, deleted secrets included; 0 turns the history off."
         ),
         Option(
-            "history-max-bytes", .unsigned(.uint64), "",
-            "Maximum size of the history and its base snapshots, in bytes; defaults to 10% of the volume, at most 16 GiB."),
+            "history-max-bytes", .size, "",
+            "Maximum size of the history and its base snapshots, such as 10G or 512MiB; defaults to 10% of the volume, at most 16 GiB."
+        ),
         Option(
             "archive-dir", .path, "",
             "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."),
@@ -184,7 +185,7 @@ enum OptionTable {
         Option("archive-interval", .durationWithDays, "60s", "Maximum time from a write until it is archived; at least 1s."),
         Option(
             "archive-command", .text, "",
-            "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive. Of the members with the same command, one archives at a time."
+            "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive. Each member runs it for its own files."
         ),
     ]
 
@@ -196,22 +197,26 @@ enum OptionTable {
             "Number of threads for client connections, from 1 to 64. auto is half of the usable cores, at least 1 and at most 8."
         ),
         Option("max-connections", .unsigned(.uint), "16384", "Maximum number of concurrent client connections."),
-        Option("max-request-body-bytes", .unsigned(.uint), "10485760", "Maximum size of the body of a v2 request, in bytes."),
         Option(
-            "max-header-bytes", .unsigned(.uint), "1048576",
-            "Maximum size of the request line and headers of an HTTP request, in bytes."),
+            "max-request-body-bytes", .size, "10485760",
+            "Maximum size of the body of a v2 request, in bytes or with a unit, such as 10MiB."),
         Option(
-            "memory-budget", .unsigned(.uint64), "",
-            "Memory for clients and caches, in bytes; at least 16777216. Clients get half of it, or by default a quarter of the memory of the cgroup or the machine."
+            "max-header-bytes", .size, "1048576",
+            "Maximum size of the request line and headers of an HTTP request, in bytes or with a unit, such as 64KiB."),
+        Option(
+            "memory-budget", .size, "",
+            "Memory for clients and caches, such as 512MiB; at least 16MiB. Clients get half of it, or by default a quarter of the memory of the cgroup or the machine."
         ),
         Option("max-headers", .unsigned(.uint), "256", "Maximum number of header fields in an HTTP request."),
         Option(
-            "header-timeout", .unsigned(.uint), "10000",
-            "Timeout for receiving the headers of an HTTP request, in milliseconds."),
-        Option("body-timeout", .unsigned(.uint), "60000", "Timeout for receiving the body of an HTTP request, in milliseconds."),
+            "header-timeout", .milliseconds, "10000",
+            "Timeout for receiving the headers of an HTTP request, in milliseconds or with a unit, such as 10s."),
         Option(
-            "idle-timeout", .unsigned(.uint), "300000",
-            "Time after which an idle HTTP connection is closed, in milliseconds."),
+            "body-timeout", .milliseconds, "60000",
+            "Timeout for receiving the body of an HTTP request, in milliseconds or with a unit, such as 1m."),
+        Option(
+            "idle-timeout", .milliseconds, "300000",
+            "Time after which an idle HTTP connection is closed, in milliseconds or with a unit, such as 5m."),
         Option(
             "max-pending-proposals", .unsigned(.uint), "16384",
             "Maximum number of writes that are replicated at once; further ones wait."),

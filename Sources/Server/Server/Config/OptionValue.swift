@@ -17,6 +17,8 @@ enum OptionValue {
             return GoLiteral.integer(text, as: Int64.self).flagError
         case .duration, .durationWithDays:
             return GoLiteral.duration(text, allowsDays: kind == .durationWithDays) == nil ? "parse error" : nil
+        case .milliseconds, .size:
+            return unsigned(text, kind) == nil ? "parse error" : nil
         case .featureGates:
             do { _ = try FeatureGates.parse(text) } catch { return error.text }
             return nil
@@ -35,6 +37,17 @@ enum OptionValue {
     }
 
     static func unsigned(_ text: String) -> UInt64? { GoLiteral.integer(text, as: UInt64.self).number }
+
+    /// Also converts a value with a unit, if `kind` allows one.
+    static func unsigned(_ text: String, _ kind: Option.Kind) -> UInt64? {
+        // A bare number follows Go, where 010 is octal and 09 is an error.
+        if let number = unsigned(text) { return number }
+        switch kind {
+        case .size where text.last?.isLetter == true: return ByteSize.bytes(text)
+        case .milliseconds: return GoLiteral.duration(text, allowsDays: true).flatMap { UInt64(exactly: $0 / 1_000_000) }
+        default: return nil
+        }
+    }
 
     static func signed(_ text: String) -> Int64? { GoLiteral.integer(text, as: Int64.self).number }
 

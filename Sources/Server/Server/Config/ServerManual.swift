@@ -35,7 +35,8 @@ enum ServerManual {
             case .boolean: .none
             case .path: option.name.hasSuffix("-dir") ? .directory : .file
             case .choice(let words): .words(words)
-            case .text, .unsigned, .signed, .duration, .durationWithDays, .urls, .origins, .list, .featureGates, .address,
+            case .text, .unsigned, .signed, .duration, .durationWithDays, .milliseconds, .size, .urls, .origins, .list,
+                .featureGates, .address,
                 .bindAddress:
                 .any
             }

@@ -38,7 +38,10 @@ struct Settings: Equatable, Sendable {
     /// In nanoseconds.
     func duration(_ name: String) -> Int64 { GoLiteral.duration(text(name), allowsDays: true) ?? 0 }
 
-    func unsigned(_ name: String) -> UInt64 { OptionValue.unsigned(text(name)) ?? 0 }
+    /// A size is in bytes, and a timeout in milliseconds, whatever unit it was given in.
+    func unsigned(_ name: String) -> UInt64 {
+        OptionTable.option(name).flatMap { OptionValue.unsigned(text(name), $0.kind) } ?? 0
+    }
 
     func count(_ name: String) -> Int { Int(clamping: unsigned(name)) }
 

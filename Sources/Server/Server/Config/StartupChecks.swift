@@ -137,7 +137,7 @@ enum StartupChecks {
             throw .verification("--io-threads must be auto or between 1 and 64 (set to \(ioThreads))")
         }
         if settings.isGiven("memory-budget"), !MemoryPlan.allowedBytes.contains(settings.count("memory-budget")) {
-            throw .verification("--memory-budget must be between 16 MiB and 1 PiB; give it in bytes, such as 1073741824")
+            throw .verification("--memory-budget must be between 16 MiB and 1 PiB, such as 512MiB")
         }
         let bounds: [(name: String, values: ClosedRange<UInt64>)] = [
             ("v2-max-events", 1...100_000_000),
@@ -156,9 +156,10 @@ enum StartupChecks {
             ("proxy-read-timeout", 0...86_400_000),
         ]
         for (name, values) in bounds where !values.contains(settings.unsigned(name)) {
+            let kind = OptionTable.option(name)?.kind
+            let unit = kind == .size ? " bytes" : kind == .milliseconds ? " milliseconds" : ""
             throw .verification(
-                "--\(name) must be between \(values.lowerBound) and \(values.upperBound) (set to \(settings.unsigned(name)))"
-            )
+                "--\(name) must be between \(values.lowerBound) and \(values.upperBound)\(unit) (set to \(settings.text(name)))")
         }
         try verifyEntrySize(settings)
     }

@@ -64,18 +64,15 @@ final class LogBackups: Sendable {
     /// The time as the names show it: shifted by the time zone's offset if they have the local time.
     private func clockTime(_ time: Int64) -> Int64 {
         guard rotation.usesLocalTime else { return time }
-        var (seconds, fields) = (time_t(time / 1_000_000_000), tm())
-        localtime_r(&seconds, &fields)
-        return time + Int64(fields.tm_gmtoff) * 1_000_000_000
+        return time + Int64(CivilTime.localOffset(at: time)) * 1_000_000_000
     }
 
     /// Nil if the file is not a backup of this log.
     private func time(of name: String) -> Int64? {
         guard name.hasPrefix(prefix), name.hasSuffix(suffix) else { return nil }
-        var text = Array(name.dropFirst(prefix.count).dropLast(suffix.count))
+        let text = Array(name.dropFirst(prefix.count).dropLast(suffix.count))
         guard text.count == 23, text[13] == "-", text[16] == "-" else { return nil }
-        (text[13], text[16]) = (":", ":")
-        return RFC3339.nanoseconds(parsing: String(text) + "Z")
+        return RFC3339.nanoseconds(parsingWithoutZone: String(text))
     }
 
     /// Writes `path.gz` and syncs it. Returns false if that fails.

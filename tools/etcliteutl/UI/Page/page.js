@@ -3,7 +3,7 @@
 "use strict";
 
 const $ = (id) => document.getElementById(id);
-const clock = (time) => (time ? time.slice(0, 19).replace("T", " ") : "");
+const clock = (time) => (time ? time.slice(0, 19).replace("T", " ") + " UTC" : "");
 
 // The view, as in the URL's fragment: api, at, key or prefix, tab, search and heartbeats. Without `at` it shows the latest state.
 let view = {};
@@ -156,7 +156,7 @@ async function drawMoment() {
   shownIndex = moment.index;
   // In a pause, many places have the same index, and the slider stays where it was put.
   if (!isStale && (view.at == null || indexAt(+$("slider").value) !== shownIndex)) $("slider").value = placeOf(shownIndex);
-  $("time").textContent = moment.time ? clock(moment.time) + " UTC" : "Start";
+  $("time").textContent = clock(moment.time) || "Start";
   $("position").textContent = moment.position + (view.at == null ? " · latest" : "");
   $("slider").ariaValueText = `${$("time").textContent}, ${moment.position}`;
   [...$("bars").children].forEach((column, number) => column.classList.toggle("future", timeline.buckets[number].start >= shownIndex));

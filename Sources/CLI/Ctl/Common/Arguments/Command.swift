@@ -15,6 +15,8 @@ package struct Command: Sendable {
     /// The arguments as shown in the help. A single space means that there are none, as in etcdctl.
     var argumentsUsage: String
     var description: String?
+    /// The arguments of each example, after the name of the command.
+    let examples: [String]
     var flags: [Flag]
     /// See `FlagParser.parseAnywhere`.
     var operandsBeforeRest: Int
@@ -25,15 +27,20 @@ package struct Command: Sendable {
     let action: Action
 
     package init(
-        name: String, usage: String, argumentsUsage: String = "", description: String? = nil, flags: [Flag] = [],
+        name: String, usage: String, argumentsUsage: String = "", description: String? = nil, examples: [String] = [],
+        flags: [Flag] = [],
         operandsBeforeRest: Int = .max, printsYAML: Bool = false, usesKubeadm: Bool = false, action: Action
     ) {
         (self.name, self.usage, self.argumentsUsage, self.description) = (name, usage, argumentsUsage, description)
         (self.flags, self.operandsBeforeRest, self.printsYAML, self.action) = (flags, operandsBeforeRest, printsYAML, action)
+        self.examples = examples
         self.usesKubeadm = usesKubeadm
     }
 
     var isSupported: Bool { if case .unsupported = action { false } else { true } }
+
+    /// - Parameter path: The names of the program, the parent commands and this command.
+    func exampleLines(path: String) -> [String] { examples.map { $0.isEmpty ? path : "\(path) \($0)" } }
 
     static func unsupported(_ name: String, _ reason: String, status: Int32 = 1) -> Command {
         Command(name: name, usage: "Not supported: \(reason)", action: .unsupported(reason: reason, status: status))

@@ -4,7 +4,7 @@ import Manual
 /// The `completion` command: generates shell completion scripts and the manual page from the flag and command tables.
 enum CompletionCommand {
     @Sendable static func run(_ invocation: Invocation) async throws {
-        try print(manual(extra: invocation.context.extraCommands), invocation)
+        try print(manual(invocation.context), invocation)
     }
 
     static func print(_ manual: ProgramManual, _ invocation: Invocation) throws(CommandError) {
@@ -14,25 +14,26 @@ enum CompletionCommand {
         invocation.console.out(text)
     }
 
-    private static func manual(extra: [Command]) -> ProgramManual {
+    private static func manual(_ context: ControlContext) -> ProgramManual {
         let v2Names = GlobalOptions.flags.map(\.name)
         return ProgramManual(
             name: "etclitectl", aliases: ["etcdctl"], summary: "a command line client for etclite and etcd",
-            version: HelpText.version, chapter: 1,
+            version: context.program.isOfEtcd ? HelpText.version : BuildVersion.etclite, chapter: 1,
             synopsis: ["etclitectl [global options] command [command options] [arguments...]"],
             options: [
                 ("Global options", (GlobalOptions.flags + CommandLineRunner.programFlags).map(describe)),
                 ("Global options of API 3", V3.Options.flags.filter { !v2Names.contains($0.name) }.map(describe)),
             ],
             commands: merged(
-                CommandTable.commands.map(describe), (V3.CommandTable.commands + extra).filter(\.isSupported).map(describe)),
+                CommandTable.commands.map(describe), V3.CommandTable.commands.filter(\.isSupported).map(describe)),
+            ownCommands: context.extraCommands.map(describe),
             sections: [
                 ProgramManual.Section(
                     "Description",
                     [
                         "Reads, writes and watches the keys of a cluster, and manages its members, users and roles, as etcdctl does.",
                         "If ETCDCTL_API is set, it selects the API version for all commands. Otherwise, a command that exists in only one version uses that version (2: set, mk, ls; 3: put, txn, lease), and a command that exists in both (get, watch, member, user, role, auth) uses version 3, unless it is written as only version 2 allows, such as watch --recursive or member add NAME URL. If version 3 has no such key, get KEY also looks in the v2 store.",
-                        "The commands history, diff, revert, kube, du, top and status work under either version and accept the global options of both. They use the v3 keys unless --v2 is given.",
+                        "The commands of etclite work under either version and accept the global options of both. They use the v3 keys unless --v2 is given.",
                         "With --source, revert and kube read the past from a data directory, a backup or an archive, and the cluster may be etcd.",
                     ]),
                 ProgramManual.Section(
@@ -81,7 +82,10 @@ enum CompletionCommand {
         return ProgramManual.Option(flag.names.map { ($0.count == 1 ? "-" : "--") + $0 }, value, flag.helpUsage)
     }
 
-    static func describe(_ command: Command) -> ProgramManual.Command {
+    static func describe(_ command: Command) -> ProgramManual.Command { describe(command, below: "etclitectl") }
+
+    private static func describe(_ command: Command, below parent: String) -> ProgramManual.Command {
+        let path = "\(parent) \(command.name)"
         var members: [Command] = []
         if case .group(let commands) = command.action { members = commands }
         for position in members.indices { members[position].flags += command.flags }
@@ -89,7 +93,7 @@ enum CompletionCommand {
         return ProgramManual.Command(
             command.name, command.usage, operands: command.argumentsUsage,
             options: command.flags.map(describe) + (command.printsYAML ? [formats] : []),
-            commands: members.filter(\.isSupported).map(describe),
-            words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [])
+            commands: members.filter(\.isSupported).map { describe($0, below: path) },
+            words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [], examples: command.exampleLines(path: path))
     }
 }

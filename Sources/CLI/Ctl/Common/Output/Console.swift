@@ -18,6 +18,8 @@ package struct Console: Sendable {
     /// Reads the next line of stdin, including its newline if it has one; returns an empty array at the end of the input. Blocks,
     /// and does not read past the line.
     var readInputLine: @Sendable () -> [UInt8] = { [] }
+    /// Whether `err` writes to a terminal.
+    package var isErrorTerminal = false
 
     /// Writes raw bytes to stdout.
     func write(_ bytes: [UInt8]) { if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) } }
@@ -26,8 +28,12 @@ package struct Console: Sendable {
     func safeLine(_ text: String) { line(SafeText.printable(text)) }
     package func errorLine(_ text: String) { err(text + "\n") }
 
-    /// Reports progress on standard error, if that is a terminal, for as long as the result exists.
-    func progress(_ stage: String) -> ProgressPrinter { ProgressPrinter(stage) { errorLine($0) } }
+    package var isTerminal: Bool { style.isTerminal }
+
+    /// Shows progress on standard error, if that is a terminal or `isForced`, until the command ends.
+    func startProgress(_ stage: String, isForced: Bool = false) {
+        if isErrorTerminal || isForced { ProgressPrinter.start(stage, isForced: isForced) }
+    }
 
     /// Returns the next line of stdin without its newline; nil if there is no newline-terminated line.
     func readCompleteLine() -> [UInt8]? {
@@ -38,6 +44,7 @@ package struct Console: Sendable {
     /// Asks a question on stderr. Any answer but yes, and the end of the input, mean no.
     package func confirms(_ question: String) -> Bool {
         err(question + " [y/N] ")
+        defer { ProgressPrinter.noteAnswer() }
         let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
         return answer == "y" || answer == "yes"
     }
@@ -52,7 +59,8 @@ package struct Console: Sendable {
             readPassword: readLineWithoutEcho,
             style: style,
             rawOut: { writeOutput($0) },
-            readInputLine: readLineOfBytes)
+            readInputLine: readLineOfBytes,
+            isErrorTerminal: isatty(STDERR_FILENO) != 0)
     }
 
     /// Writes to stdout. Exits with status 1 on failure, so that output truncated by a full disk does not look complete.
@@ -68,7 +76,7 @@ package struct Console: Sendable {
 
     /// Returns 0 on success, or `errno`.
     private static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
-        let code = Descriptor.write(bytes, to: descriptor)
+        let code = ProgressPrinter.write(bytes, to: descriptor)
         if code == EPIPE {
             // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
             signal(SIGPIPE, SIG_DFL)

@@ -3,13 +3,12 @@ import Presentation
 
 /// The v2 help pages, in etcdctl's layout.
 struct HelpText: Sendable {
-    /// The name under which the program was invoked.
-    let program: String
+    let program: ProgramName
 
     /// The etcdctl version that this client emulates. Scripts check it.
     static let version = V3.EtcdRelease.standard.version
 
-    func application(commands: [Command], flags: [Flag]) -> String {
+    func application(commands: [Command], own: [Command], flags: [Flag]) -> String {
         let help = ("help, h", "Shows a list of commands or help for one command")
         return """
             NAME:
@@ -21,10 +20,12 @@ struct HelpText: Sendable {
                These are the commands of API 2. Unset ETCDCTL_API, or set it to 3, for those of API 3 (put, txn, lease, ...).
 
             VERSION:
-               \(Self.version)
+               \(program.versionInHelp)
 
             COMMANDS:
             \(table(commands.map { ($0.name, $0.usage) } + [help]))
+            COMMANDS OF ETCLITE:
+            \(table(own.map { ($0.name, $0.usage) }))
             GLOBAL OPTIONS:
             \(table(flags.map { ($0.helpNames, $0.helpUsage) }))
             """

@@ -1,17 +1,33 @@
+import OperatorText
+
 /// The v2 commands for directories.
 enum DirectoryCommands {
     @Sendable static func ls(_ invocation: Invocation) async throws {
         let flags = invocation.flags
-        let response = try await invocation.send(
-            .get(
-                invocation.arguments.first ?? "/", recursive: flags.bool("recursive"), sorted: flags.bool("sort"),
-                quorum: flags.bool("quorum")))
+        let request = ClusterRequest.get(
+            invocation.arguments.first ?? "/", recursive: flags.bool("recursive"), sorted: flags.bool("sort"),
+            quorum: flags.bool("quorum"))
+        let response: KeyResponse
+        do { response = try await invocation.send(request) } catch let error as CommandError
+            where error.text.contains("Key not found")
+        {
+            throw CommandError(text: error.text + v3Hint(invocation), status: error.status)
+        }
         guard invocation.options.output == "simple" else { return invocation.print(response) }
         var lines = response.node.isDirectory ? "" : response.node.key + "\n"
         for node in response.node.nodes ?? [] {
             append(node, marksDirectories: flags.bool("p"), invocation.console.style, to: &lines)
         }
         invocation.console.out(lines)
+        if lines.isEmpty || invocation.console.style.isTerminal { invocation.console.err(v3Hint(invocation)) }
+    }
+
+    /// Empty if the user has chosen API 2, and so knows that there are two stores.
+    private static func v3Hint(_ invocation: Invocation) -> String {
+        let context = invocation.context
+        guard context.environment["ETCDCTL_API"] != "2", !context.program.isOfEtcd else { return "" }
+        let prefix = SafeText.shellQuoted(invocation.arguments.first ?? "")
+        return "note: ls lists only v2 keys; for v3 keys, run: \(context.program) get \(prefix) --prefix --keys-only\n"
     }
 
     @Sendable static func mkdir(_ invocation: Invocation) async throws {

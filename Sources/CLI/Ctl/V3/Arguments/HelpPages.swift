@@ -5,16 +5,20 @@ extension V3 {
     struct HelpPages: Sendable {
         static let version = EtcdRelease.standard.rawValue
 
-        /// The name under which the program was invoked.
-        let program: String
+        let program: ProgramName
         var summary = "A simple command line client for etcd3."
         var globalFlags = Options.flags
         /// Follows the program's page.
         var footer = ""
 
-        func application(_ commands: [Command]) -> String {
-            let rows =
-                commands.filter(\.isSupported).flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
+        /// - Parameter own: Those of `commands` that etcd's program lacks.
+        func application(_ commands: [Command], own: [Command]) -> String {
+            let shared = commands.filter { $0.isSupported && !own.map(\.name).contains($0.name) }
+            let rows = shared.flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
+            var list = Self.aligned(rows.sorted { $0.0 < $1.0 }, indent: "\t")
+            if !own.isEmpty {
+                list += "\nCOMMANDS OF ETCLITE:\n" + Self.aligned(own.flatMap { Self.rows(of: $0, path: $0.name) }, indent: "\t")
+            }
             return """
                 NAME:
                 \t\(program) - \(summary)
@@ -23,16 +27,16 @@ extension V3 {
                 \t\(program) [flags]
 
                 VERSION:
-                \t\(HelpText.version)
+                \t\(program.versionInHelp)
 
                 API VERSION:
                 \t\(Self.version)
 
 
                 COMMANDS:
-                \(Self.aligned(rows.sorted { $0.0 < $1.0 }, indent: "\t"))
+                \(list)
                 OPTIONS:
-                \(Self.flags(globalFlags + [Self.help(for: program)]))
+                \(Self.flags(globalFlags + [Self.help(for: program.description)]))
                 \(footer)
                 """
         }
@@ -52,6 +56,9 @@ extension V3 {
                 text +=
                     "\nDESCRIPTION:\n"
                     + description.split(separator: "\n", omittingEmptySubsequences: false).map { "\t\($0)\n" }.joined()
+            }
+            if !command.examples.isEmpty {
+                text += "\nEXAMPLES:\n" + command.exampleLines(path: "\(program) \(path)").map { "\t\($0)\n" }.joined()
             }
             text += "\nOPTIONS:\n" + Self.flags(command.flags + [Self.help(for: command.name)])
             return text + "\nGLOBAL OPTIONS:\n" + Self.flags(globalFlags + inherited) + "\n"

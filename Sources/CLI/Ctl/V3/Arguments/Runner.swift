@@ -9,13 +9,15 @@ extension V3 {
         let help: HelpPages
         let commands: [Command]
 
+        private var mainPage: String { help.application(commands, own: context.extraCommands) }
+
         /// - Parameter words: The arguments, without the program name.
         func run(_ words: [String]) async throws {
             let located = Self.operands(of: words, extra: context.extraCommands)
             guard let first = located.first else {
                 _ = try parse(
-                    words, help.globalFlags + [HelpPages.help(for: help.program)], page: help.application(commands))
-                return context.console.out(help.application(commands))
+                    words, help.globalFlags + [HelpPages.help(for: help.program.description)], page: mainPage)
+                return context.console.out(mainPage)
             }
             guard first.word != "help" else { return try printHelp(located.dropFirst().map(\.word)) }
             guard let command = Self.command(first.word, in: commands) else { throw unknownCommandError(first.word) }
@@ -50,6 +52,7 @@ extension V3 {
                 parsed.flags.setDefault(of: flag)
             }
             if parsed.flags.bool("help") { return context.console.out(page) }
+            if parsed.flags.bool("v2"), parsed.flags.bool("v3") { throw CommandError(usage: "give either --v2 or --v3") }
             switch command.action {
             case .v3(let body):
                 var options = try Options(parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
@@ -59,6 +62,8 @@ extension V3 {
                     let environment = context.environment.merging(found) { $1 }
                     options = try Options(parsed.flags, environment: environment, acceptsYAML: command.printsYAML)
                 }
+                let isOwn = context.extraCommands.contains { $0.name == (group ?? command).name }
+                if isOwn { context.console.startProgress("reading", isForced: parsed.flags.bool("progress")) }
                 do {
                     try await body(Invocation(words: parsed, options: options, context: context))
                 } catch let failure as CallError {
@@ -86,7 +91,7 @@ extension V3 {
         }
 
         private func printHelp(_ path: [String]) throws {
-            guard let first = path.first else { return context.console.out(help.application(commands)) }
+            guard let first = path.first else { return context.console.out(mainPage) }
             guard let command = Self.command(first, in: commands) else { throw unknownCommandError(first) }
             guard case .group(let members) = command.action, let second = path.dropFirst().first,
                 let member = Self.command(second, in: members)
@@ -102,7 +107,8 @@ extension V3 {
             }
             let hint = similar.isEmpty ? "" : "\n\nDid you mean this?\n" + similar.map { "\t\($0)\n" }.joined()
             let text = "Error: unknown command \"\(word)\" for \"\(help.program)\"" + hint
-            return CommandError(lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)")
+            return CommandError(
+                lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)" + help.program.hint(forUnknown: word))
         }
 
         /// Finds a command by its full name or a unique prefix.

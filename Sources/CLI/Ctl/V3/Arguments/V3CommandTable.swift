@@ -131,7 +131,7 @@ extension V3 {
         static func version(of program: String) -> Command {
             Command(
                 name: "version", usage: "Prints the version of \(program)",
-                action: .v3 { $0.console.out($0.options.release.versionText(of: program)) })
+                action: .v3 { $0.console.out($0.options.release.versionText(of: program) + $0.context.program.releaseLine) })
         }
 
         private static let lease = Command(

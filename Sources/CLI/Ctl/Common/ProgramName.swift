@@ -1,0 +1,28 @@
+import Manual
+
+/// The name under which the client was invoked. Under one of etcd's names, it adds nothing to etcd's version and errors.
+struct ProgramName: Sendable, CustomStringConvertible {
+    let description: String
+
+    init(path: String) { description = path.split(separator: "/").last.map(String.init) ?? "etclitectl" }
+
+    /// True for `etcdctl` and `etcdutl`, also with a suffix.
+    var isOfEtcd: Bool { description.hasPrefix("etcd") }
+
+    /// Follows etcd's lines in the output of `version`, because scripts read those by position.
+    var releaseLine: String { isOfEtcd ? "" : "etclite version: \(BuildVersion.etclite)\n" }
+
+    var versionInHelp: String { HelpText.version + (isOfEtcd ? "" : " (etclite \(BuildVersion.etclite))") }
+
+    /// The alternatives to a command that users often guess, after a line break; empty for other words.
+    func hint(forUnknown command: String) -> String {
+        guard !isOfEtcd else { return "" }
+        switch command {
+        case "ls": return "\nTo list the v3 keys, run: \(self) get PREFIX --prefix --keys-only"
+        case "undelete":
+            return "\nFor Kubernetes objects, run: \(self) kube undelete --since '10m ago'"
+                + "\nFor other keys, run: \(self) revert PREFIX --to '10m ago' --deleted-only"
+        default: return ""
+        }
+    }
+}
