@@ -81,4 +81,23 @@ struct KeyVisibilityTests {
                 true, false, false,
             ])
     }
+
+    @Test func filteredScanPausesWithinASegmentAndLosesNoMatch() throws {
+        try SampleFiles.inspect(Self.others + Self.readable) { files in
+            let end = try files.status().current.index
+            let filter = ChangeFilter(excluded: [KeySelection(.v3, prefix: Self.bytes("/other/"))])
+            var cursor = ChangeCursor(after: 0)
+            var pages: [[KeyChange]] = []
+            while cursor.after < end, pages.count < 100 {
+                let page = try files.changes(
+                    of: KeySelection(.v3, prefix: []), where: nil, matching: filter, from: cursor, upTo: end,
+                    limit: PageLimit(items: 100, bytes: 75), shouldPause: { true })
+                pages.append(page.changes)
+                cursor = page.next
+            }
+            #expect(pages.dropLast().contains([]))
+            let expected = (Self.others + Self.readable).filter { !$0.hasPrefix("/other/") }
+            #expect(pages.joined().map(\.key) == expected.map(Self.bytes))
+        }
+    }
 }

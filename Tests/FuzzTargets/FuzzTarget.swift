@@ -15,7 +15,7 @@ package struct FuzzTarget: Sendable, CustomStringConvertible {
 
     package static let all: [FuzzTarget] = [
         .http1, .http2, .protobuf, .transaction, .json, .webSocket, .peerFrames, .peerMessages, .backup, .segment, .etcdFiles,
-        .etcdImport, .routes, .certificate, .revocationList, .salvage, .kubernetes, .http2Client,
+        .etcdImport, .routes, .certificate, .revocationList, .salvage, .kubernetes, .http2Client, .changes,
     ]
 }
 

@@ -56,6 +56,8 @@ struct EditTests {
                 at: "horizontalpodautoscalers/n/h")
         }
         #expect(lines.isEmpty)
+        put("'spec':{'replicas':0}")
+        #expect(lines == ["~ spec.replicas: 1 -> 0  (by unknown)"])
     }
 
     @Test(arguments: [("node.kubernetes.io/not-ready", 0), ("dedicated", 1)])
@@ -207,5 +209,23 @@ struct EditTests {
         #expect(change.objectText(.init(), showsStatus: false) == nil)
         #expect(change.objectText(.init(), showsStatus: true)?.hasSuffix("by kubelet\n    ~ status: 1 -> 2") == true)
         #expect(change.objectJSON(.init()).member("after", "status")?.scalarText == "2")
+    }
+
+    @Test func onlyStatusAndManagersMakeAStatusUpdate() {
+        func object(_ kind: String = "Node", label: String = "a", spec: String = "a", third: String = "a") -> [UInt8] {
+            stored(kind: kind, field(1, entry(11, "l", label), field(17, field(1, third))), field(2, spec), field(3, third))
+        }
+        #expect(ObjectSettings.isStatusUpdate(from: object(), to: object(third: "b")))
+        #expect(!ObjectSettings.isStatusUpdate(from: object(), to: object(label: "b")))
+        #expect(!ObjectSettings.isStatusUpdate(from: object(), to: object(spec: "b")))
+        // The third field of a ConfigMap is its binary data.
+        #expect(!ObjectSettings.isStatusUpdate(from: object("ConfigMap"), to: object("ConfigMap", third: "b")))
+    }
+
+    @Test func objectsOfOneEntryAreInKeyOrder() {
+        let names = (0..<10).map { "c\($0)" }
+        for name in names { put("'a':1", at: "configmaps/n/" + name) }
+        for position in store.changes.indices { store.changes[position].index = 1 }
+        #expect(log().edited.map(\.key.name) == names)
     }
 }

@@ -9,8 +9,11 @@ import StorageFiles
 /// - Parameter arguments: The command line without the program name.
 /// - Returns: The exit status: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or usage error.
 @MainActor package func runRecoveryTool(arguments: [String]) async -> Int32 {
+    defer { ProgressPrinter.stop() }
     do {
         var command = try Etcliteutl.parseAsRoot(arguments)
+        // The recorder never ends, and has a log.
+        if !(command is RecordCommand) { ProgressPrinter.start("reading") }
         if var asynchronous = command as? any AsyncParsableCommand {
             try await asynchronous.run()
         } else {

@@ -54,6 +54,8 @@ enum StandardStreams {
     }
 
     private static func copy(from source: Int32, to target: Int32, _ operation: String) throws(StorageError) -> Int {
+        // Until the first bytes pass, the other end of the pipe may be asking for a password.
+        ProgressPrinter.stop()
         var (buffer, total) = ([UInt8](repeating: 0, count: 1 << 18), 0)
         while true {
             let count = read(source, &buffer, buffer.count)
@@ -62,7 +64,9 @@ enum StandardStreams {
             guard count > 0 else { throw failure(operation) }
             let code = Descriptor.write(Array(buffer[..<count]), to: target)
             guard code == 0 else { throw failure(operation, code) }
+            if total == 0 { ProgressPrinter.start("bytes copied") }
             total += count
+            ProgressPrinter.report("bytes copied", UInt64(total))
         }
     }
 

@@ -88,7 +88,7 @@ extension Deletion {
 }
 
 extension UndeletePlan.Item {
-    private var status: String {
+    fileprivate var status: String {
         switch verdict {
         case .restore, .stopping, .awaitsCleanup: "restore"
         case .rescue: "rescue"
@@ -145,10 +145,13 @@ extension UndeletePlan.Item {
 
 extension [UndeletePlan.Item] {
     /// The writes come first. Warnings and conflicts come last, where a long list does not hide them.
-    package func lines(caveats: [ObjectKey: String] = [:]) -> [String] {
+    package func lines(caveats: [ObjectKey: String] = [:], isShort: Bool = false) -> [String] {
         func lines(_ isIncluded: (Element) -> Bool) -> [String] { filter(isIncluded).map { $0.text(caveat: caveats[$0.key]) } }
         let regenerated = filter { $0.verdict == .regenerated }.map(\.key)
-        var all = lines { $0.verdict.isPending && caveats[$0.key] == nil }
+        let writes = filter { $0.verdict.isPending && caveats[$0.key] == nil }
+        var short = ShortPreview()
+        for item in writes { short.add(item.status, key: item.change.key, lines: [item.text(caveat: nil)]) }
+        var all = isShort ? short.lines : writes.map { $0.text(caveat: nil) }
         if !regenerated.isEmpty { all.append("skip      \(regenerated.kindsText), which Kubernetes makes again") }
         all += lines { !$0.isMissing && ![.present, .regenerated].contains($0.verdict) }
         all += lines { $0.verdict.isPending && caveats[$0.key] != nil }

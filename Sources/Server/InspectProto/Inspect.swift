@@ -36,7 +36,7 @@ package enum Inspect {
         /// The log indexes between which changes are wanted.
         package var after: UInt64?
         package var upTo: UInt64?
-        /// The number of changes of the entry that follows `after` which the client has already received.
+        /// The number of changes of the entry that follows `after` which earlier pages have covered.
         package var skip: Int?
         /// The maximum number of items in the response.
         package var limit: Int?
@@ -47,6 +47,17 @@ package enum Inspect {
         /// The length of a traffic sample.
         package var milliseconds: Int?
         package var format: Int?
+        /// Whether the client reads `PackedChanges`. Release 1.0.0 neither reads nor sends them.
+        package var acceptsPacked: Bool?
+        /// As in `ChangeFilter`. `excluded` has v3 prefixes or v2 directories.
+        private var actions: [ChangeAction]?
+        private var users: [Data]?
+        private var excluded: [Data]?
+
+        /// A member rejects a request with more brackets and commas. That also bounds the cost of a filter.
+        package static let maxTokens = 64
+        /// Each term takes one token, and the rest of a request for changes fewer than 24.
+        private static let maxFilterTerms = maxTokens - 24
 
         package init() {}
 
@@ -63,6 +74,22 @@ package enum Inspect {
         }
 
         package var moment: Moment? { index.map(Moment.index) ?? revision.map(Moment.revision) ?? time.map(Moment.time) }
+
+        /// The client must still apply the filter: a member of 1.0.0 ignores it, and one with too many terms is not sent.
+        package mutating func setFilter(_ filter: ChangeFilter, in space: KeySpace) {
+            let prefixes = filter.excluded.filter { $0.space == space }.map { Data($0.range.start) }
+            guard filter.actions.count + filter.users.count + prefixes.count <= Self.maxFilterTerms else { return }
+            actions = filter.actions
+            users = filter.users.map { Data($0) }
+            excluded = prefixes
+        }
+
+        package func filter(in space: KeySpace) -> ChangeFilter {
+            let keys = (excluded ?? []).map {
+                space == .v2 ? KeySelection(subtree: Array($0)) : KeySelection(.v3, prefix: Array($0))
+            }
+            return ChangeFilter(actions: actions ?? [], users: (users ?? []).map { Array($0) }, excluded: keys)
+        }
 
         package func keys(in space: KeySpace) -> KeySelection {
             let range = KeyRange(key: Array(key ?? Data()), rangeEnd: Array(rangeEnd ?? Data()))
@@ -155,15 +182,25 @@ package enum Inspect {
 
     /// A page of changes, in the order in which they happened. It may be empty although more follow.
     package struct Changes: Codable, Sendable {
-        package var changes: [Change]
+        /// Empty if the page has `PackedChanges` instead.
+        private var changes: [Change]
+        private var packed: Data?
         /// The `after` and `skip` of the next page. `after` equals the request's `upTo` on the last page.
         package var after: UInt64
         package var skip: Int
         /// Whether the selection includes keys, existing or not, that the caller may not read.
         package var isFiltered: Bool
 
-        package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool) {
-            (self.changes, self.after, self.skip, self.isFiltered) = (changes.map(Change.init), after, skip, isFiltered)
+        package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool, isPacked: Bool) {
+            self.changes = isPacked ? [] : changes.map(Change.init)
+            packed = isPacked ? Data(PackedChanges.encode(changes)) : nil
+            (self.after, self.skip, self.isFiltered) = (after, skip, isFiltered)
+        }
+
+        /// Nil if they are malformed.
+        package func keyChanges(in space: KeySpace) -> [KeyChange]? {
+            guard let packed else { return changes.map { $0.change(in: space) } }
+            return PackedChanges.decode(Array(packed), in: space)
         }
     }
 

@@ -218,19 +218,35 @@ package final class RecordedHistory {
 
     /// Returns a page of the changes from `cursor` up to `end`. It is the last one if `next.after` is `end`.
     ///
-    /// - Parameter shouldPause: Called after each segment; true ends the page there, even if it is empty.
+    /// - Parameters:
+    ///   - filter: Sees only the visible changes. The cursor also counts those that it leaves out.
+    ///   - shouldPause: True ends the page, even if it is empty. It is called after each segment, and whenever the filter has left
+    ///     out several pages.
     package func changes(
-        of keys: KeySelection, from cursor: ChangeCursor, upTo end: UInt64, limit: PageLimit, shouldPause: () -> Bool = { false }
+        of keys: KeySelection, matching filter: ChangeFilter = ChangeFilter(), from cursor: ChangeCursor, upTo end: UInt64,
+        limit: PageLimit, shouldPause: () -> Bool = { false }
     ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
         var (changes, bytes, next, isLast) = ([KeyChange](), 0, cursor, true)
+        // Each page searches the index of its segment again, which costs about as much as reading one page.
+        let pagesBetweenPauses = 8
+        var omittedBytes = 0
         try visitSegments(changing: keys.space, after: cursor.after, upTo: end) { (segment, start, end) throws(StorageError) in
             isLast = false
             for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(next.skip) {
                 let change = try segment.change(number)
                 if change.index > next.after + 1 { next = ChangeCursor(after: change.index - 1) }
                 guard changes.isEmpty || changes.count < limit.items && bytes < limit.bytes else { return false }
-                changes.append(change)
-                (bytes, next.skip) = (bytes + change.bytes, next.skip + 1)
+                if omittedBytes / pagesBetweenPauses > limit.bytes {
+                    if shouldPause() { return false }
+                    omittedBytes = 0
+                }
+                next.skip += 1
+                if filter.includes(change) {
+                    changes.append(change)
+                    bytes += change.bytes
+                } else {
+                    omittedBytes += change.bytes
+                }
             }
             next = ChangeCursor(after: end)
             isLast = !shouldPause()

@@ -1,69 +1,72 @@
 import Glibc
 import Synchronization
 
-/// Prints the progress of a command: nothing during the first second, then one line per second, until it is released.
+/// Shows the progress of this process's command on standard error, after each second without other output.
 ///
 /// A thread of its own does the printing, because a single call into SQLite, such as a copy or an integrity check, can take
-/// minutes.
-package final class ProgressPrinter: Sendable {
-    private struct State {
-        var stage: String
-        var done: UInt64 = 0
-        var total: UInt64?
-        /// `ProgressPrinter.outputs` at the last report.
-        var outputs = ProgressPrinter.outputs.load(ordering: .relaxed)
-    }
+/// minutes. So a command that reports nothing still shows that it is running.
+package enum ProgressPrinter {
+    /// Nil unless progress is shown. The lock also keeps it away from other output.
+    private static let line = Mutex<ProgressLine?>(nil)
+    private static let hasThread = Atomic(false)
+    /// The width of a terminal that does not know its own.
+    private static let defaultColumns = 80
 
-    private let state: Mutex<State>
-    private let write: @Sendable (String) -> Void
-    private let start = ContinuousClock.now
-    private static let outputs = Atomic(0)
-
-    /// - Parameters:
-    ///   - stage: What the command does until its first report.
-    ///   - isForced: Whether to print although standard error is not a terminal.
-    ///   - write: Writes a line to standard error.
-    package init(_ stage: String, isForced: Bool = false, write: @escaping @Sendable (String) -> Void) {
-        ProgressPrinter.pause()
-        state = Mutex(State(stage: stage))
-        self.write = write
+    /// - Parameter isForced: Whether to print although standard error is not a terminal.
+    package static func start(_ stage: String, isForced: Bool = false) {
         guard isForced || isatty(STDERR_FILENO) != 0 else { return }
-        let (ticker, thread) = (Unmanaged.passRetained(Ticker(self)), UnsafeMutablePointer<pthread_t>.allocate(capacity: 1))
-        defer { thread.deallocate() }
-        let result = pthread_create(
-            thread, nil,
-            { context in
-                if let context { Unmanaged<Ticker>.fromOpaque(context).takeRetainedValue().run() }
-                return nil
-            }, ticker.toOpaque())
-        if result == 0 { pthread_detach(thread.pointee) } else { ticker.release() }
+        line.withLock { $0 = $0 ?? ProgressLine(stage) }
+        report(stage)
+        guard !hasThread.exchange(true, ordering: .relaxed) else { return }
+        var thread = pthread_t()
+        if pthread_create(&thread, nil, { _ in ProgressPrinter.tickForever() }, nil) == 0 { pthread_detach(thread) }
     }
 
-    /// Keeps the printer alive.
-    package var report: @Sendable (_ stage: String, _ done: UInt64, _ total: UInt64?) -> Void {
-        { stage, done, total in self.state.withLock { $0 = State(stage: stage, done: done, total: total) } }
-    }
-
-    /// Silences all printers until their next report. Call it when printing a result, which progress must not interrupt.
-    package static func pause() { outputs.wrappingAdd(1, ordering: .relaxed) }
-
-    private func printLine() {
-        let current = state.withLock { $0 }
-        guard current.outputs == ProgressPrinter.outputs.load(ordering: .relaxed) else { return }
-        var line = current.done == 0 && current.total == nil ? current.stage : "\(current.stage): \(current.done)"
-        if let total = current.total, total > 0 {
-            line += " of \(total) (\(Int(Double(min(current.done, total)) / Double(total) * 100)) %)"
-        }
-        write("\(line) [\((ContinuousClock.now - start).components.seconds) s]")
-    }
-
-    private final class Ticker {
-        private weak var printer: ProgressPrinter?
-
-        init(_ printer: ProgressPrinter) { self.printer = printer }
-
-        func run() {
-            repeat { sleep(1) } while printer?.printLine() != nil
+    package static func stop() {
+        line.withLock {
+            show($0?.erase())
+            $0 = nil
         }
     }
+
+    /// Has no effect before `start`.
+    @Sendable package static func report(_ stage: String, _ done: UInt64 = 0, _ total: UInt64? = nil) {
+        line.withLock {
+            $0?.stage = stage
+            $0?.done = done
+            $0?.total = total
+        }
+    }
+
+    /// Like `Descriptor.write`, but removes the progress first. All text for the standard streams must pass through here.
+    package static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
+        let code = line.withLock { line -> Int32? in
+            // Output to a file is not in the way. A pipe may lead to the terminal, or to a pager that has the whole screen.
+            guard line != nil, !bytes.isEmpty, lseek(descriptor, 0, SEEK_CUR) < 0 else { return nil }
+            show(line?.erase())
+            line?.noteOutput(endsLine: bytes.last == UInt8(ascii: "\n"))
+            return Descriptor.write(bytes, to: descriptor)
+        }
+        return code ?? Descriptor.write(bytes, to: descriptor)
+    }
+
+    /// Lets progress continue after a question, whose line the user has ended.
+    package static func noteAnswer() { line.withLock { $0?.noteOutput(endsLine: true) } }
+
+    private static func tickForever() -> Never {
+        let start = ContinuousClock.now
+        while true {
+            sleep(1)
+            line.withLock { show($0?.tick(seconds: (ContinuousClock.now - start).components.seconds, columns: columns)) }
+        }
+    }
+
+    /// Nil if standard error is not a terminal.
+    private static var columns: Int? {
+        var size = winsize()
+        guard ioctl(STDERR_FILENO, UInt(TIOCGWINSZ), &size) == 0 else { return nil }
+        return size.ws_col == 0 ? defaultColumns : Int(size.ws_col)
+    }
+
+    private static func show(_ text: String?) { _ = Descriptor.write(Array((text ?? "").utf8), to: STDERR_FILENO) }
 }

@@ -71,4 +71,62 @@ struct TerminalTests {
             #expect(!run.text.contains("\u{1b}") && !run.text.contains("\u{9b}"), "\(run.text.debugDescription)")
         }
     }
+
+    /// The arguments of `script` that run the client on a terminal, where it finds no kubectl.
+    private func onTerminal(_ words: String, _ store: RevertFixture) -> [String] {
+        [
+            "-qefc",
+            "exec env PATH=/nonexistent \(Program.client) --endpoints 127.0.0.1:\(store.server.port) --command-timeout 60s \(words)",
+            "/dev/null",
+        ]
+    }
+
+    @Test(.enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
+    func slowCommandShowsProgress() throws {
+        let store = try RevertFixture()
+        let window = try Child("script", onTerminal("top --duration 5m", store), output: store.testDir("window"))
+        defer { window.kill() }
+        #expect(eventually(within: 60) { window.text.contains("counting requests [") }, "\(window.text)")
+    }
+
+    @Test(.enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
+    func longPreviewIsASummaryWithItsConflictsOnlyOnATerminal() throws {
+        let store = try RevertFixture()
+        func write(_ numbers: Range<Int>, value: Int, uid: String = "u") throws {
+            let objects = numbers.map {
+                (
+                    "/registry/configmaps/n/c\($0)",
+                    #"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"uid":"\#(uid)\#($0)"},"data":\#(value)}"#
+                )
+            }
+            try store.put(Dictionary(uniqueKeysWithValues: objects))
+        }
+        func expectSummary(_ command: String) throws {
+            let text = try Run("script", onTerminal(command + " --dry-run", store)).text
+            #expect(text.contains("40 in /registry/configmaps/n/"), "\(text)")
+            #expect(text.contains(/conflict .*c140/), "\(text)")
+            #expect(text.ranges(of: /c1\d\d/).count < 20, "\(text)")
+            let piped = try Run("script", onTerminal(command + " --dry-run | cat", store)).text
+            #expect(piped.ranges(of: /c1\d\d/).count > 40, "\(piped)")
+        }
+        try store.put(["/registry/namespaces/n": #"{"apiVersion":"v1","kind":"Namespace","metadata":{"uid":"n"}}"#])
+        try write(100..<141, value: 1)
+        try write(100..<141, value: 2)
+        try write(140..<141, value: 3)
+        try expectSummary("revert / --to @3 --until @4")
+        try expectSummary("kube revert --since @3 --until @4")
+        try store.ctl("del", "--prefix", "/registry/configmaps/")
+        try write(140..<141, value: 4, uid: "new")
+        try expectSummary("kube undelete --since @5")
+    }
+
+    @Test func revertSaysNextToItsQuestionThatAPlainNumberIsAnIndex() throws {
+        let store = try RevertFixture()
+        try store.put(["/k": "1"])
+        let index = try store.index()
+        try store.put(["/k": "2"])
+        let text = try store.revert(["/", "--to", index], answering: "n").text
+        #expect(text.contains("means revision 2. For revision \(index), give --to @\(index).\nRevert?"), "\(text)")
+        #expect(try !store.revert("/", "--to", "@2", "--dry-run").text.contains("is a log index"))
+    }
 }

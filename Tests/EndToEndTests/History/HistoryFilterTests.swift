@@ -30,4 +30,27 @@ struct HistoryFilterTests {
             #expect(json.contains(#""key":"/a"}"#) && !json.contains("secret"), "\(json)")
         }
     }
+
+    @Test func memberSendsOnlyTheMatchingChanges() throws {
+        let store = try RevertFixture()
+        try store.put(["/a": "1", "/b": "1"])
+        try store.delete("/a")
+        for (filter, count) in [
+            (#""users":[]"#, 3), (#""users":["eA=="]"#, 0), (#""actions":[9]"#, 2), (#""excluded":["L2E="]"#, 1),
+        ] {
+            let body = #"{"key":"AA==","rangeEnd":"AA==","after":0,"upTo":\#(try store.index()),\#(filter)}"#
+            let page = try Run("curl", ["-sS", "http://127.0.0.1:\(store.server.port)/etclite/inspect/v3/changes", "-d", body])
+                .text
+            #expect(page.ranges(of: #""key":"#).count == count, "\(page)")
+        }
+    }
+
+    /// The longer filter is not sent, so the client gets all changes, as from a member of 1.0.0.
+    @Test(arguments: [39, 100]) func longFilterExcludesAV2DirectoryButNotItsNamesake(more: Int) throws {
+        let store = try RevertFixture()
+        for key in ["/app/k", "/apple"] { try store.v2.put(key, "1") }
+        let flags = ["--exclude=/app"] + (0..<more).map { "--exclude=/\($0)" }
+        let history = try InspectOutput(port: store.server.port, ["history", "/", "--prefix", "--v2"] + flags)
+        #expect(try history.changes() == ["set /apple - 1"])
+    }
 }

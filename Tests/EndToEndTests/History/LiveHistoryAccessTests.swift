@@ -33,6 +33,8 @@ struct LiveHistoryAccessTests {
         #expect(
             try history.changes() == ["put /app/_hidden - 1", "put /app/k - 1", "delete /app/_hidden 1 -", "delete /app/k 1 -"])
         #expect(history.objects.last?["user"] as? String == "root" && history.run.text.contains("left out"))
+        let filtered = try member.inspect("--user", "alice:a", "history", "/", "--prefix", "--by", "root")
+        #expect(try filtered.changes() == ["delete /app/_hidden 1 -", "delete /app/k 1 -"])
         let diff = try member.inspect("--user", "alice:a", "diff", "--from", "@5")
         #expect(try diff.changes() == ["deleted /app/_hidden 1 -", "deleted /app/k 1 -"])
         #expect(try member.inspect("--user", "alice:a", "du").rows("groups", "prefix").isEmpty)

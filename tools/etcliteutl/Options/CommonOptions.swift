@@ -21,11 +21,12 @@ struct CommonOptions: ParsableArguments {
 
     var json: Bool { hasJSONFlag || writeOut == .json }
 
-    func progressPrinter(_ stage: String) -> ProgressPrinter {
-        ProgressPrinter(stage, isForced: progress, write: Output.standardError)
-    }
+    func startProgress(_ stage: String) { ProgressPrinter.start(stage, isForced: progress) }
 
-    func progressReporter() -> ProgressReport { progressPrinter("reading").report }
+    func progressReporter() -> ProgressReport {
+        startProgress("reading")
+        return ProgressPrinter.report
+    }
 }
 
 /// Parses `--initial-advertise-peer-urls`.

@@ -6,6 +6,8 @@ import Recovery
 
 /// Writes all of the tool's output. Text is made safe for a terminal, because any message may quote an untrusted file.
 enum Output {
+    static var isTerminal: Bool { isatty(STDOUT_FILENO) != 0 }
+
     static func print(_ text: String) { write(line(text)) }
 
     private static func line(_ text: String) -> [UInt8] { Array((SafeText.printable(text) + "\n").utf8) }
@@ -13,22 +15,21 @@ enum Output {
     /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe on a terminal.
     static func print(value: [UInt8], modRevision: Int64?) {
         let display = ValueDisplay(value, modRevision: modRevision)
-        let isSafe = isatty(STDOUT_FILENO) == 0 || KeyFormat.isText(value, allowing: ["\n", "\t"])
+        let isSafe = !isTerminal || KeyFormat.isText(value, allowing: ["\n", "\t"])
         if [.text, .binary].contains(display.format), isSafe { return write(value + [UInt8(ascii: "\n")]) }
         print(display.text)
     }
 
     /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look complete.
     static func write(_ bytes: [UInt8]) {
-        ProgressPrinter.pause()
-        let code = Descriptor.write(bytes, to: STDOUT_FILENO)
+        let code = ProgressPrinter.write(bytes, to: STDOUT_FILENO)
         guard code != 0 else { return }
         standardError("etcliteutl: cannot write to standard output: \(String(cString: strerror(code)).lowercased())")
         exit(2)
     }
 
     /// Writes a line to standard error. Failures are ignored, because they cannot be reported anywhere.
-    static func standardError(_ text: String) { _ = Descriptor.write(line(text), to: STDERR_FILENO) }
+    static func standardError(_ text: String) { _ = ProgressPrinter.write(line(text), to: STDERR_FILENO) }
 
     static func note(_ text: String) { standardError("note: " + text) }
 

@@ -31,12 +31,13 @@ final class BackupHistory: HistorySource {
     func require(after start: UInt64, upTo end: UInt64) throws { try allWindows().require(after: start, upTo: end) }
 
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: (KeyChange) -> Bool
+        of keys: KeySelection, matching filter: ChangeFilter, after start: UInt64, upTo end: UInt64, pageSize: Int?,
+        _ body: (KeyChange) -> Bool
     ) async throws {
         var remaining: KeySelection? = keys
         while let selection = remaining {
             let page = try await differences(of: selection, after: start, upTo: end, pageSize: pageSize)
-            remaining = page.differences.map(\.last).allSatisfy(body) ? page.next.map(keys.resuming) : nil
+            remaining = page.differences.map(\.last).filter(filter.includes).allSatisfy(body) ? page.next.map(keys.resuming) : nil
         }
     }
 

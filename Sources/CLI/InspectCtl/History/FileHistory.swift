@@ -122,11 +122,17 @@ final class FileHistory: HistorySource {
             "\(path) has no history: it is turned off, or no server has recorded any yet. Check --history-retention")
     }
 
-    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?, _ body: (KeyChange) -> Bool)
+    func visitChanges(
+        of keys: KeySelection, matching filter: ChangeFilter, after start: UInt64, upTo end: UInt64, pageSize: Int?,
+        _ body: (KeyChange) -> Bool
+    )
         throws
     {
         guard start < end else { return }
-        try view().changes.visitChanges(of: keys, after: start, upTo: end, body)
+        try view().changes.visitChanges(of: keys, after: start, upTo: end) { change in
+            reportProgress(at: change.index, after: start, upTo: end)
+            return !filter.includes(change) || body(change)
+        }
     }
 
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws -> DifferencePage {

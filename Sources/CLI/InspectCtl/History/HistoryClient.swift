@@ -215,12 +215,14 @@ final class HistoryClient: HistorySource {
     }
 
     func visitChanges(
-        of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?,
+        of keys: KeySelection, matching filter: ChangeFilter, after start: UInt64, upTo end: UInt64, pageSize: Int?,
         _ body: (KeyChange) -> Bool
     ) async throws {
         try await require(after: start, upTo: end)
         var request = Inspect.Request(keys)
         request.limit = pageSize
+        request.acceptsPacked = true
+        request.setFilter(filter, in: space)
         var (after, skip) = (start, 0)
         while after < end {
             let (member, upTo) = try await source(after: after, upTo: end)
@@ -233,7 +235,11 @@ final class HistoryClient: HistorySource {
                 }
                 guard (page.after, page.skip) > (after, skip) else { throw Self.noProgress(at: member.endpoint) }
                 (after, skip, isFiltered) = (page.after, page.skip, isFiltered || page.isFiltered)
-                guard page.changes.allSatisfy({ body($0.change(in: space)) }) else { return }
+                reportProgress(at: after, after: start, upTo: end)
+                guard let changes = page.keyChanges(in: space) else {
+                    throw CommandError(v3: "\(member.endpoint.text) returned a malformed page; use another endpoint")
+                }
+                guard changes.filter(filter.includes).allSatisfy(body) else { return }
             }
         }
     }

@@ -43,9 +43,11 @@ package struct KeyQuery {
         let limit = limit == 0 ? Int.max : limit
         var count = 0
         for (start, end) in ranges where start < end && count < limit {
+            // A member that ignores the filter would need a request for every few changes.
             let pageSize = filter.isEmpty ? limit - count : Int.max
-            try await history.visitChanges(of: name.keys(in: history.space), after: start, upTo: end, pageSize: pageSize) {
-                guard filter.includes($0) else { return true }
+            try await history.visitChanges(
+                of: name.keys(in: history.space), matching: filter, after: start, upTo: end, pageSize: pageSize
+            ) {
                 line($0.output(isJSON: isJSON, isBrief: isBrief))
                 count += 1
                 return count < limit
@@ -92,8 +94,11 @@ package struct KeyQuery {
         let end = to == nil ? max(last, history.now.index) : last
         guard start <= end else { throw StorageError.rejected("--from is later than --to; exchange them") }
         var isEmpty = true
+        var compared: UInt64 = 0
         let keys = name.keys(in: history.space)
         try await history.visitDifferences(of: keys, after: start, upTo: end, pageSize: Self.differencesPerPage) { differences in
+            compared += UInt64(differences.count)
+            ProgressPrinter.report("comparing keys", compared)
             for difference in differences where !difference.isUnchanged {
                 line(isJSON ? difference.json.line : difference.text)
                 isEmpty = false
@@ -128,6 +133,7 @@ package struct KeyQuery {
                     Inspect.Query.usage.path(in: keys.space), request)
                 if let next = part.next, !cursors.insert(Array(next)).inserted { throw HistoryClient.noProgress(at: endpoint) }
                 part.add(to: &usage)
+                ProgressPrinter.report("counting keys", UInt64(clamping: usage.report.total.keys))
                 request.cursor = part.next
                 isFiltered = isFiltered || part.isFiltered
             } while request.cursor != nil

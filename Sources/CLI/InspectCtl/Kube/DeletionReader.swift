@@ -4,6 +4,7 @@ import Kubernetes
 import MVCC
 import OperatorText
 import Presentation
+import Recovery
 
 /// Reads the deletions or edits that the flags of a `kube` command select, and knows what the history lacks.
 final class DeletionReader {
@@ -16,7 +17,7 @@ final class DeletionReader {
     private(set) var log: DeletionLog
     /// The last window ends where the reading has got to.
     private var windows: [RetainedWindow] = []
-    private var isStartRetained = true
+    private(set) var isStartRetained = true
     private var searchStart: HistoryPosition?
     private let invocation: V3.Invocation
 
@@ -41,6 +42,7 @@ final class DeletionReader {
     func catchUp(with revision: Int64) async throws {
         guard let files, files.isDirectory else { return }
         for _ in 0..<(files.isRunning ? 20 : 2) where history.now.revision < revision {
+            ProgressPrinter.report("waiting for the recorder")
             try await Task.sleep(for: .milliseconds(500))
             try await history.refresh()
         }

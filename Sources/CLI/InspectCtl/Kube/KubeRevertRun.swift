@@ -3,6 +3,7 @@ import History
 import Kubernetes
 import OperatorText
 import Presentation
+import Recovery
 
 /// The objects of one `kube revert`. It reads them from the store, and writes them through kube-apiserver.
 final class KubeRevertRun {
@@ -42,6 +43,7 @@ final class KubeRevertRun {
         // A reverted workload starts Pods, which must find the reverted ConfigMaps and Secrets.
         let objects = log.edited.filter(\.isEdited)
         for object in objects.filter(\.key.holdsData) + objects.filter({ !$0.key.holdsData }) {
+            ProgressPrinter.report("comparing objects", UInt64(items.count), UInt64(objects.count))
             items.append(try await plan(object, in: log))
         }
     }
@@ -68,6 +70,7 @@ final class KubeRevertRun {
 
     func dryRun() async {
         for (index, edit, patches) in active {
+            ProgressPrinter.report("trying patches", UInt64(index), UInt64(items.count))
             guard let first = patches.values ?? patches.managers else { continue }
             if let error = await Kubectl.patch(edit, with: first, isDryRun: true) { items[index].fail(.rejected, error) }
         }
@@ -75,6 +78,7 @@ final class KubeRevertRun {
 
     func write() async throws {
         for (index, edit, patches) in active where items[index].status == .revert {
+            ProgressPrinter.report("patching objects", UInt64(index), UInt64(items.count))
             let revision = try await cluster.revision()
             if let values = patches.values, let error = await Kubectl.patch(edit, with: values) {
                 items[index].fail(.rejected, error)

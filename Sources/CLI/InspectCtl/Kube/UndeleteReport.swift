@@ -8,6 +8,7 @@ struct UndeleteReport {
     let accident: Accident
     let reader: DeletionReader
     let run: UndeleteRun
+    let isForTerminal: Bool
 
     private var plan: UndeletePlan { run.plan }
 
@@ -25,7 +26,8 @@ struct UndeleteReport {
     }
 
     func objects(except shown: Set<ObjectKey> = []) -> [String] {
-        plan.order.positions.map { plan.items[$0] }.filter { !shown.contains($0.key) }.lines(caveats: caveats)
+        plan.order.positions.map { plan.items[$0] }.filter { !shown.contains($0.key) }.lines(
+            caveats: caveats, isShort: isForTerminal)
     }
 
     var warnings: [String] {

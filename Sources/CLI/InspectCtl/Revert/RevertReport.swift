@@ -1,12 +1,15 @@
 import GoCompat
 import OperatorText
 import Presentation
+import Recovery
 
 /// Counts the steps of one pass over the keys, and prints each at once, so that none has to be kept.
 final class RevertReport {
     enum Form {
         /// A line for each key.
         case preview
+        /// Collects `shortPreview`, and prints nothing.
+        case shortPreview
         /// A line for each key that is left alone although the preview did not say so.
         case result
         /// The elements of an array.
@@ -17,8 +20,18 @@ final class RevertReport {
     private let print: (String) -> Void
     private var counts: [RevertStep.Status: Int] = [:]
     private var actions: [String: Int] = [:]
+    private let stage: String
+    private let total: UInt64?
+    private(set) var count: UInt64 = 0
+    private(set) var shortPreview = ShortPreview()
 
-    init(_ form: Form, print: @escaping (String) -> Void) { (self.form, self.print) = (form, print) }
+    /// `stage` and `total`, the expected number of steps, are shown as progress.
+    init(_ form: Form, stage: String = "comparing keys", total: UInt64? = nil, print: @escaping (String) -> Void) {
+        self.form = form
+        self.stage = stage
+        self.total = total
+        self.print = print
+    }
 
     subscript(status: RevertStep.Status) -> Int { counts[status] ?? 0 }
 
@@ -26,17 +39,30 @@ final class RevertReport {
     func add(_ step: RevertStep, isExpected: Bool = false) {
         switch form {
         case .preview: if step.status != .alreadyReverted { print(step.text + "\n") }
+        case .shortPreview: addToShortPreview(step)
         case .result: if !isExpected, step.status != .written, step.status != .alreadyReverted { print(step.text + "\n") }
         case .json: print((counts.isEmpty ? "" : ",") + step.json.line)
         }
         counts[step.status, default: 0] += 1
         if step.status == .planned || step.status == .written { actions[step.action, default: 0] += 1 }
+        count += 1
+        ProgressPrinter.report(stage, count, total)
+    }
+
+    private func addToShortPreview(_ step: RevertStep) {
+        switch step.status {
+        case .alreadyReverted: break
+        case .expired: shortPreview.add("skip as expired", key: step.key, lines: [step.text])
+        case .planned where step.laterChange == nil && !step.isLock:
+            shortPreview.add(step.action + (step.losesExpiry ? " without a lease or TTL" : ""), key: step.key, lines: [step.text])
+        case .planned, .written, .conflict, .tooLarge, .lock: shortPreview.addWarning([step.text])
+        }
     }
 
     /// Such as `3 to restore, 1 to remove, 1 conflict`; empty if there were no steps.
     var summary: String {
         let verbs = [("restore", "restored"), ("change", "changed"), ("remove", "removed")]
-        var parts = verbs.map { verb, past in (actions[verb] ?? 0, form == .preview ? "to \(verb)" : past) }
+        var parts = verbs.map { verb, past in (actions[verb] ?? 0, form == .result ? past : "to \(verb)") }
         parts += [
             (self[.alreadyReverted], "already reverted"), (self[.conflict], self[.conflict] == 1 ? "conflict" : "conflicts"),
             (self[.expired], "skipped as expired"), (self[.tooLarge], "too large"), (self[.lock], "skipped as locks"),

@@ -23,10 +23,11 @@ package struct EditLog {
         self.selection = selection
     }
 
-    /// In the order of their first writes.
+    /// In the order of their first writes. Within one entry the key decides, because a member sends no ordinals.
     package var edited: [EditedObject] {
         objects.values.filter(\.isSelected).map(withoutAutoscaling).sorted {
-            ($0.first.index, $0.first.ordinal) < ($1.first.index, $1.first.ordinal)
+            $0.first.index == $1.first.index
+                ? $0.first.key.lexicographicallyPrecedes($1.first.key) : $0.first.index < $1.first.index
         }
     }
 
@@ -77,7 +78,9 @@ package struct EditLog {
 
     private func withoutAutoscaling(_ object: EditedObject) -> EditedObject {
         guard let kind = ObjectMetadata(object.after ?? [])?.kind,
-            autoscaled.contains([object.key.namespace, kind, object.key.name])
+            autoscaled.contains([object.key.namespace, kind, object.key.name]),
+            // An autoscaler neither scales to zero, nor up from there.
+            ObjectDecoder.decode(object.after ?? [])?.member("spec", "replicas")?.scalarText != "0"
         else { return object }
         var rest = object
         rest.forget([FieldPath(steps: [.init("spec"), .init("replicas")])])
@@ -97,9 +100,10 @@ package struct EditLog {
     }
 
     private mutating func update(of node: ObjectNode, _ change: KeyChange) -> EditedObject.Write? {
-        guard let old = change.before.flatMap({ ObjectSettings($0.value) }),
-            let new = change.after.flatMap({ ObjectSettings($0.value) })
-        else { return .unreadable }
+        let before = change.before?.value ?? []
+        let after = change.after?.value ?? []
+        if ObjectSettings.isStatusUpdate(from: before, to: after) { return nil }
+        guard let old = ObjectSettings(before), let new = ObjectSettings(after) else { return .unreadable }
         let fields = new.changes(from: old)
         guard !fields.isEmpty else { return nil }
         let writer = new.managedFields.writer(of: fields, after: old.managedFields)
@@ -108,7 +112,7 @@ package struct EditLog {
             objects[node.key]?.addDerived(fields.map(\.place), in: new)
             return nil
         }
-        return .update(from: old, to: new, manager: writer?.name)
+        return .update(from: old, to: new, fields: fields, manager: writer?.name)
     }
 
     private func creation(of node: ObjectNode, _ value: [UInt8]) -> EditedObject.Write? {

@@ -4,7 +4,7 @@ import History
 package struct EditedObject {
     enum Write {
         case creation(manager: String?)
-        case update(from: ObjectSettings, to: ObjectSettings, manager: String?)
+        case update(from: ObjectSettings, to: ObjectSettings, fields: [FieldChange], manager: String?)
         case deletion
         /// An update of a value that is encrypted or cannot be decoded.
         case unreadable
@@ -45,12 +45,11 @@ package struct EditedObject {
             // Deleting an object and creating it again is a common way to overwrite it.
             guard let replaced, replaced != value else { return }
             guard let old = ObjectSettings(replaced), let new = ObjectSettings(value) else { return add(.unreadable, change) }
-            add(.update(from: old, to: new, manager: manager), change)
-        case .update(let old, let new, let manager):
+            add(.update(from: old, to: new, fields: new.changes(from: old), manager: manager), change)
+        case .update(let old, let new, let fields, let manager):
             firstEdit = firstEdit ?? change.withoutValues
             before = before ?? old
             after = change.after?.value
-            let fields = new.changes(from: old)
             for field in fields { writes[field.place, default: [:]][manager ?? Self.unknownManager] = change.index }
             if fields.count == FieldChange.maxCount { isUnreadable = true }
             let claims = old.managedFields.claims

@@ -9,6 +9,10 @@ struct ObjectSettings {
         "kubectl.kubernetes.io/restartedAt",
     ]
 
+    /// The protobuf numbers of `metadata` in an object, and of `managedFields` in that.
+    private static let metadataField = 1
+    private static let managedFieldsField = 17
+
     let metadata: ObjectMetadata
     /// All fields, with the data of a Secret.
     let whole: JSONValue
@@ -45,6 +49,31 @@ struct ObjectSettings {
         tree =
             whole.setting("status", to: nil).setting("apiVersion", to: nil).setting("spec", to: spec)
             .setting("metadata", to: Self.addingMaps(of: whole.member("metadata"), to: .object([]))).sortedByName
+    }
+
+    /// Whether two stored values differ only in their status and their field managers, as after most writes in a cluster.
+    /// It costs far less than comparing their settings.
+    static func isStatusUpdate(from old: [UInt8], to new: [UInt8]) -> Bool {
+        if let before = protobufWithoutStatus(old) { return protobufWithoutStatus(new).map { $0 == before } ?? false }
+        guard let before = treeWithoutStatus(old) else { return false }
+        return treeWithoutStatus(new) == before
+    }
+
+    private static func protobufWithoutStatus(_ value: [UInt8]) -> (type: [String], body: [UInt8])? {
+        guard case .protobuf(let apiVersion, let kind, let body) = StoredValue(value),
+            let stored = ProtobufMessage(body)?.bytes(metadataField),
+            let metadata = ProtobufMessage.replacing(managedFieldsField, in: stored, with: []),
+            var rest = ProtobufMessage.replacing(metadataField, in: body, with: [metadata[...]])
+        else { return nil }
+        for field in APITypes.fields(apiVersion: apiVersion, kind: kind) where field.name.elementsEqual("status".utf8) {
+            rest = ProtobufMessage.replacing(field.number, in: rest[...], with: []) ?? rest
+        }
+        return ([apiVersion, kind], rest)
+    }
+
+    private static func treeWithoutStatus(_ value: [UInt8]) -> JSONValue? {
+        guard let tree = ObjectDecoder.decode(value), let metadata = tree.member("metadata") else { return nil }
+        return tree.setting("status", to: nil).setting("metadata", to: metadata.setting("managedFields", to: nil))
     }
 
     /// This state, with the values that another one has in these fields.

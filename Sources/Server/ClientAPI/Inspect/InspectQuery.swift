@@ -59,9 +59,11 @@ struct InspectQuery: Sendable {
         case .changes:
             guard let after = request.after, let end = request.upTo, after <= end, request.skip ?? 0 >= 0 else { return nil }
             let (changes, next) = try files.changes(
-                of: keys, where: filter, from: ChangeCursor(after: after, skip: request.skip ?? 0), upTo: end, limit: limit
+                of: keys, where: filter, matching: request.filter(in: space),
+                from: ChangeCursor(after: after, skip: request.skip ?? 0), upTo: end, limit: limit
             ) { WallClock.monotonic > deadline }
-            return Inspect.Changes(changes, after: next.after, skip: next.skip, isFiltered: filter != nil)
+            return Inspect.Changes(
+                changes, after: next.after, skip: next.skip, isFiltered: filter != nil, isPacked: request.acceptsPacked == true)
         case .differences:
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
@@ -95,7 +97,8 @@ extension Inspect.Request {
             self.init()
             return
         }
-        guard !JSONObjects.hasMoreTokens(body, than: 64), let request: Self = Inspect.decode(body.readableBytesView) else {
+        guard !JSONObjects.hasMoreTokens(body, than: Self.maxTokens), let request: Self = Inspect.decode(body.readableBytesView)
+        else {
             throw Inspect.Failure(.invalid, "the body is not a JSON object with the parameters of a query")
         }
         self = request

@@ -49,12 +49,12 @@ package final class Inspection {
 
     /// See `RecordedHistory.changes`.
     package func changes(
-        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, from start: ChangeCursor, upTo end: UInt64,
-        limit: PageLimit, shouldPause: () -> Bool
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, matching filter: ChangeFilter = ChangeFilter(),
+        from start: ChangeCursor, upTo end: UInt64, limit: PageLimit, shouldPause: () -> Bool
     ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
         try read { (history) throws(HistoryError) in
             history.isVisible = isVisible
-            return try history.changes(of: keys, from: start, upTo: end, limit: limit, shouldPause: shouldPause)
+            return try history.changes(of: keys, matching: filter, from: start, upTo: end, limit: limit, shouldPause: shouldPause)
         }
     }
 

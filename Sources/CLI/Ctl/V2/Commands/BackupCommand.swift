@@ -5,6 +5,7 @@ import StorageFiles
 /// The `backup` command: copies the keys into a data directory for a single member with new IDs.
 enum BackupCommand {
     @Sendable static func run(_ invocation: Invocation) async throws {
+        invocation.console.startProgress("reading")
         let flags = invocation.flags
         // `--wal-dir` is not needed, because the data directory records where its log is.
         let walDirectory = flags.optionalString("backup-wal-dir")
@@ -17,7 +18,7 @@ enum BackupCommand {
                 ? try await download(invocation, into: target, walDirectory)
                 : try Restore.backUp(
                     source, into: target, walDirectory: walDirectory,
-                    progress: invocation.console.progress("reading \(source)").report)
+                    progress: ProgressPrinter.report)
         } catch let error as StorageError {
             throw CommandError(lines: error.description)
         } catch let failure as ClusterError {
@@ -35,8 +36,7 @@ enum BackupCommand {
         -> Restore.Report
     {
         let client = try await invocation.connect(syncs: false)
-        let progress = invocation.console.progress("waiting for the server's copy")
-        defer { withExtendedLifetime(progress) {} }
+        ProgressPrinter.report("waiting for the server's copy")
         return try await Restore.backUp(into: target, walDirectory: walDirectory) { incoming in
             try await client.withStreamedResponse(to: "/etclite/backup") { head, body in
                 guard head.status == 200 else {
@@ -49,9 +49,9 @@ enum BackupCommand {
                 for try await chunk in body {
                     try incoming.append(chunk)
                     received += UInt64(chunk.count)
-                    progress.report("bytes received", received, nil)
+                    ProgressPrinter.report("bytes received", received, nil)
                 }
-                progress.report("verifying the backup and creating \(target)", 0, nil)
+                ProgressPrinter.report("verifying the backup and creating \(target)", 0, nil)
                 return head.headers["X-Etclite-State-Hash"]
             }
         }

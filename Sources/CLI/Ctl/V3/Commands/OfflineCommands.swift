@@ -8,6 +8,7 @@ extension V3 {
             guard invocation.arguments.count == 1 else {
                 throw CommandError(v3: "accepts 1 arg(s), received \(invocation.arguments.count)")
             }
+            invocation.console.startProgress("hashing")
             let found = try SavedSnapshot(invocation.arguments[0]).hash(revision: invocation.flags.int("rev"))
             let row = ["\(found.hash)", "\(found.revision)", "\(found.compacted)"]
             try invocation.printer.print(
@@ -22,6 +23,7 @@ extension V3 {
         @Sendable static func defragment(_ invocation: Invocation) async throws {
             let path = invocation.flags.string("data-dir")
             guard !path.isEmpty else { throw CommandError(v3: "required flag(s) \"data-dir\" not set") }
+            invocation.console.startProgress("defragmenting")
             do throws(StorageError) {
                 if let sizes = try Defragmentation.run(path) {
                     invocation.console.errorLine(

@@ -23,19 +23,18 @@ extension V3 {
             do {
                 let target = SnapshotSink(path)
                 var (remainingBytes, received): (UInt64?, UInt64) = (nil, 0)
-                let progress = invocation.console.progress("waiting for the server's copy")
-                defer { withExtendedLifetime(progress) {} }
+                invocation.console.startProgress("waiting for the server's copy")
                 try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
                     chunk in
                     if received == 0, chunk.mayBeStale { invocation.console.errorLine("note: \(IncomingBackup.staleNotice)") }
                     try target.append(Array(chunk.blob))
                     remainingBytes = chunk.remainingBytes
                     received += UInt64(chunk.blob.count)
-                    progress.report("bytes received", received, received &+ chunk.remainingBytes)
+                    ProgressPrinter.report("bytes received", received, received &+ chunk.remainingBytes)
                     return true
                 }
                 guard remainingBytes == 0 else { throw saveError("unexpected EOF") }
-                progress.report("verifying the snapshot", 0, nil)
+                ProgressPrinter.report("verifying the snapshot")
                 try target.finish()
             } catch let failure as CallError {
                 throw saveError(failure.description)
@@ -124,9 +123,8 @@ extension V3 {
 
         @Sendable static func status(_ invocation: Invocation) async throws {
             let path = try invocation.singleArgument("snapshot status requires exactly one argument")
-            let found = try withExtendedLifetime(invocation.console.progress("verifying the snapshot")) {
-                try SavedSnapshot(path).status()
-            }
+            invocation.console.startProgress("verifying the snapshot")
+            let found = try SavedSnapshot(path).status()
             let (hash, revision, keys, bytes) = (found.hash, found.revision, found.keys, Int64(found.bytes))
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
@@ -159,6 +157,7 @@ extension V3 {
             plan.isMembershipExplicit = flags.given.contains("initial-cluster")
             let directory = flags.optionalString("data-dir") ?? name + ".etcd"
             let builder = try DirectoryBuilder(directory)
+            invocation.console.startProgress("restoring the snapshot")
             let snapshot = try SavedSnapshot(path, scratchParent: builder.scratch)
             guard plan.skipsDigest || !snapshot.lacksDigest else {
                 throw CommandError(
@@ -166,7 +165,7 @@ extension V3 {
                         "snapshot missing hash but --skip-hash-check=false; if \(path) comes from a data directory, add --skip-hash-check"
                 )
             }
-            let report = try withExtendedLifetime((snapshot, invocation.console.progress("restoring the snapshot"))) {
+            let report = try withExtendedLifetime(snapshot) {
                 try plan.run(snapshot.path, with: builder)
             }
             for notice in snapshot.notices + report.notices { invocation.console.errorLine("note: \(notice)") }
