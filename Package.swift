@@ -68,6 +68,7 @@ let indirect: [Target.Dependency] = [
 let targets: [Target] = [
     // Deterministic state machines and codecs, without I/O.
     module("Core/Fairness", [deque]),
+    module("Core/Histogram"),
     module("Core/Raft", [algorithms, deque]),
     module("Core/V2Store", ["MVCC", algorithms]),
     module("Core/MVCC", [algorithms]),
@@ -79,7 +80,7 @@ let targets: [Target] = [
     module("Core/Replication", ["Codec", "Members", "Raft", algorithms, deque, heap]),
     module(
         "Core/ReplicaCore",
-        ["Replication", "Fairness", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", algorithms, deque, heap]),
+        ["Replication", "Fairness", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "Histogram", algorithms, deque, heap]),
     // Text formats that must match Go's, and so etcd's.
     module("Formats/GoCompat"),
     // Password hashes in etcd's format.
@@ -133,13 +134,13 @@ let targets: [Target] = [
             "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members",
             "Codec", "History", "Workers", logging, deque,
         ] + nio),
-    module("Server/InspectProto", ["GoCompat", "History", "MVCC"]),
+    module("Server/InspectProto", ["Codec", "GoCompat", "History", "MVCC"]),
     .target(name: "CCrashReport", path: "Sources/Net/CCrashReport"),
     module("Net/Background", ["CCrashReport", "Fairness"] + nio),
     module("Net/TLS", ["Background", "GoCompat"] + nio + nioTLS + certificates + crypto),
     module(
         "Net/HTTPTransport",
-        ["Codec", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
+        ["Histogram", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["Fairness", "GoCompat", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
     module("Net/EtcdClient", ["EtcdProto", "GRPCTransport", "HTTPTransport", protobuf]),
@@ -150,18 +151,22 @@ let targets: [Target] = [
             "EtcdClient", "GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec",
             protobuf,
         ]),
-    module("Net/Proxy", ["Codec", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
+    module("Net/Proxy", ["Histogram", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module(
-        "Net/PeerTransport", ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque] + nio + nioTLS),
+        "Net/PeerTransport",
+        ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", "Histogram", logging, deque] + nio + nioTLS),
     module(
         "Server/APICommon",
         [
-            "Auth", "Background", "Bcrypt", "Codec", "GoCompat", "HTTPTransport", "History", "InspectProto", "MVCC",
+            "Auth", "Background", "Bcrypt", "Codec", "Histogram", "GoCompat", "HTTPTransport", "History", "InspectProto", "MVCC",
             "ReplicaCore", "ReplicaRuntime", jwt, logging,
         ] + nio + crypto),
     module(
         "Server/V2API",
-        ["APICommon", "Auth", "Background", "Codec", "GoCompat", "HTTPTransport", "ReplicaCore", "ReplicaRuntime", "V2Store"]
+        [
+            "APICommon", "Auth", "Background", "Codec", "Histogram", "GoCompat", "HTTPTransport", "ReplicaCore", "ReplicaRuntime",
+            "V2Store",
+        ]
             + nio),
     module(
         "Server/V3API",
@@ -172,7 +177,8 @@ let targets: [Target] = [
     module(
         "Server/ClientAPI",
         [
-            "TLS", "APICommon", "Auth", "Background", "Codec", "GRPCTransport", "GoCompat", "HTTPTransport", "History",
+            "TLS", "APICommon", "Auth", "Background", "Codec", "Histogram", "GRPCTransport", "GoCompat", "HTTPTransport",
+            "History",
             "InspectProto",
             "MVCC", "Members", "ReplicaCore", "ReplicaRuntime", "V2API", "V2Store", "V3API",
         ] + nio),
@@ -322,7 +328,8 @@ let targets: [Target] = [
     tests(
         "CtlTests",
         [
-            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Discovery", "EtcdProto", "GRPCTransport", "History",
+            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Utl", "Manual", "Discovery", "EtcdProto", "GRPCTransport",
+            "History",
             "HTTPTransport", "TLS",
             protobuf,
         ] + nio + [nioHTTP]),
@@ -340,7 +347,7 @@ let targets: [Target] = [
             "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport",
             "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles",
             "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
-            "Codec", protobuf, "GoCompat", "Kubernetes", "OperatorText", "Presentation",
+            "Codec", protobuf, "GoCompat", "InspectProto", "Kubernetes", "OperatorText", "Presentation",
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + nioTLS + certificates,
         path: "Tests/FuzzTargets", swiftSettings: settings),

@@ -1,4 +1,4 @@
-import Codec
+import Histogram
 import NIOCore
 
 /// A metric type of the Prometheus text format, version 0.0.4.

@@ -1,4 +1,4 @@
-import Codec
+import Histogram
 import NIOCore
 import Raft
 

@@ -1,5 +1,5 @@
-import Codec
 import HTTPTransport
+import Histogram
 import NIOCore
 
 /// The proxy's request metrics, under etcd's names. Confined to the proxy's event loop.

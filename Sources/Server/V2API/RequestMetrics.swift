@@ -1,7 +1,7 @@
 import APICommon
 import Auth
-import Codec
 import HTTPTransport
+import Histogram
 import ReplicaRuntime
 import V2Store
 

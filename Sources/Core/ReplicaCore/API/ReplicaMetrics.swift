@@ -1,4 +1,5 @@
 import Codec
+import Histogram
 import MVCC
 
 /// The leader's statistics for one follower, as in `/v2/stats/leader`.

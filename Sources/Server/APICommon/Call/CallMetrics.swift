@@ -1,4 +1,4 @@
-import Codec
+import Histogram
 import ReplicaCore
 
 /// The counts, status codes and durations of the calls of one v3 method.

@@ -1,6 +1,6 @@
 import APICommon
-import Codec
 import HTTPTransport
+import Histogram
 import NIOCore
 import ReplicaCore
 

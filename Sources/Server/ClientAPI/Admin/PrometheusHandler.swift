@@ -2,6 +2,7 @@ import APICommon
 import Codec
 import GRPCTransport
 import HTTPTransport
+import Histogram
 import MVCC
 import NIOCore
 import ReplicaCore
