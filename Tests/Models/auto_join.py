@@ -87,6 +87,10 @@ def lost_member_returns_despite_kills_and_the_cluster_grows():
     cluster.members[4].wait_until_serving()
     cluster.start()
     cluster.expect_complete()
+    assert "--initial-cluster lacks" not in cluster.members[4].log()
+    first.stop()
+    first.start()
+    assert until(lambda: "--initial-cluster lacks" in first.log(), 120)
     return cluster
 
 
@@ -171,12 +175,21 @@ def only_a_new_cluster_starts_from_the_restore():
     return cluster
 
 
+def restore_of_another_member_than_the_founder_is_not_ignored():
+    cluster = Cluster("other", 2)
+    cluster.members[1].command.append(f"--initial-restore={SCRATCH}/any")
+    cluster.start()
+    expect_waiting(cluster.members[0], "other1 has --initial-restore")
+    return cluster
+
+
 for scenario in (
     lost_member_returns_despite_kills_and_the_cluster_grows,
     leader_may_die_between_the_removal_and_the_addition,
     empty_majority_waits_for_the_last_member,
     live_member_is_not_displaced,
     only_a_new_cluster_starts_from_the_restore,
+    restore_of_another_member_than_the_founder_is_not_ignored,
 ):
     if all(word in scenario.__name__ for word in sys.argv[1:]):
         for finished in scenario().members:

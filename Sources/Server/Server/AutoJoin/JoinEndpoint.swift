@@ -59,7 +59,7 @@ final class JoinEndpoint: HTTPResponder {
         }
     }
 
-    private static func addresses(_ urls: [String]) -> Set<String> { Set(urls.map { CanonicalHost.canonical(url: $0) }) }
+    fileprivate static func addresses(_ urls: [String]) -> Set<String> { Set(urls.map { CanonicalHost.canonical(url: $0) }) }
 
     private func obstacle(to join: JoinRequest, replacing lost: MemberRecord?) -> String? {
         let status = replica.status
@@ -106,6 +106,17 @@ final class JoinEndpoint: HTTPResponder {
 }
 
 extension ReplicaService {
+    /// An empty member asks only those of its `--initial-cluster` before it founds a cluster.
+    func warnOfUnlistedMembers(_ configuration: ServerConfiguration) {
+        let initial = (try? configuration.parseInitialCluster().members) ?? []
+        let listed = JoinEndpoint.addresses(initial.flatMap { $0.peerURLs.map(\.text) })
+        let unlisted = members.map(\.peerURLs).filter { listed.isDisjoint(with: JoinEndpoint.addresses($0)) }
+        guard !unlisted.isEmpty else { return }
+        let urls = unlisted.joined().joined(separator: ", ")
+        Logger(label: "auto-join").warning(
+            "--initial-cluster lacks \(urls), so this member could found a second cluster if it lost its data; list all members")
+    }
+
     /// Proposes this member's promotion until it is a voter. Called on the loop, once it has caught up.
     func promoteSelf() {
         let id = status.memberID

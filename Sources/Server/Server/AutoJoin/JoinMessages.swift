@@ -13,6 +13,8 @@ struct JoinStatus: Codable, Equatable, Sendable {
     /// Of an empty member: its `--initial-cluster`, and the number of its request for admission, if one is in progress.
     var initialCluster: [String] = []
     var attempt: UInt64?
+    /// Of an empty member: whether it has `--initial-restore`.
+    var restores = false
 }
 
 /// The body of `POST /etclite/join`.
@@ -38,7 +40,8 @@ extension PeerClient {
     func joinStatus(at url: String) async throws -> JoinStatus {
         let response = try await get(JoinStatus.path, at: url, 3)
         guard response.status == 200 else {
-            throw ResponseError(description: response.status == 404 ? "it runs without --auto-join" : "status \(response.status)")
+            let missing = "it runs without --auto-join; restart it with that flag"
+            throw ResponseError(description: response.status == 404 ? missing : "status \(response.status)")
         }
         return try CheckedJSON.decode(JoinStatus.self, from: response.body)
     }

@@ -36,7 +36,7 @@ struct Newcomer: Sendable {
 
     var status: JoinStatus {
         let list = members.flatMap { name, urls in urls.map { "\(name)=\($0)" } }
-        return JoinStatus(initialCluster: list.sorted(), attempt: attempt.withLockedValue { $0 })
+        return JoinStatus(initialCluster: list.sorted(), attempt: attempt.withLockedValue { $0 }, restores: !restorePath.isEmpty)
     }
 
     /// The handler of the peer port until the replica exists.
@@ -91,7 +91,9 @@ struct Newcomer: Sendable {
         guard holders.isEmpty else {
             let missing = silent.isEmpty ? "" : "; no answer from \(silent)"
             return .wait(
-                reason: "the cluster of \(names) has no quorum, or its leader is not in --initial-cluster\(missing). \(advice)")
+                reason: "the cluster of \(names) has no quorum, or its leader cannot be asked\(missing). "
+                    + "Check that --initial-cluster names the leader. "
+                    + "If you have just run `member add` for this member, start it once without --auto-join. \(advice)")
         }
         guard silent.isEmpty else {
             return .wait(reason: "no answer from \(silent), which may have the cluster's data; start all members. \(advice)")
@@ -99,12 +101,18 @@ struct Newcomer: Sendable {
         guard mayFound else {
             return .wait(reason: "all members are empty; restore one from a backup, or use --initial-cluster-state new")
         }
-        if let other = answers.first(where: { $0.status != status }) {
+        if let other = answers.first(where: { $0.status?.attempt != nil || $0.status?.initialCluster != status.initialCluster }) {
             return .wait(
                 reason: "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
         }
         let founder = members.keys.min() ?? name
-        return founder == name ? .found : .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")
+        guard founder == name else {
+            return .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")
+        }
+        if restorePath.isEmpty, let other = answers.first(where: { $0.status?.restores == true }) {
+            return .wait(reason: "\(other.name) has --initial-restore, but this member founds the cluster; set that flag here")
+        }
+        return .found
     }
 
     private func askOthers(using client: PeerClient) async -> [Answer] {

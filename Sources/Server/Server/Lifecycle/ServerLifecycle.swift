@@ -408,7 +408,10 @@ final class ServerLifecycle: @unchecked Sendable {
     /// Starts serving clients. Called on the event loop once the member is published.
     private func serve(_ clients: ClientLoops) {
         guard let replica else { preconditionFailure("the member was published before its replica started") }
-        if configuration.joinsAutomatically { replica.promoteSelf() }
+        if configuration.joinsAutomatically {
+            replica.warnOfUnlistedMembers(configuration)
+            replica.promoteSelf()
+        }
         do throws(StorageError) {
             try clients.startServing(replica).whenComplete { [self] _ in
                 healingReports?.cancel()

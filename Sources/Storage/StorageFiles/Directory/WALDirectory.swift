@@ -32,7 +32,7 @@ package struct WALDirectory {
         let isForeignMove = FileOperations.exists(incomingLog) && !isOwned(by: directory)
         guard FileOperations.kind(log) != nil || isForeignMove else { return }
         let origin =
-            isOwned(by: directory)
+            isOwned(by: directory) || owner?.path == directory.path
             ? "the log of what \(directory.path) held before it was emptied or replaced"
             : "the log of \(owner?.path ?? "another data directory"), not of \(directory.path)"
         throw .rejected(
