@@ -138,8 +138,11 @@ def from_history(shop):
     shop.revert(answer="n\n", status=1)
     shop.revert("--dry-run")
     assert shop.state() == bad
+    between = shop.node.run("date", "--utc", "+%FT%T.%NZ")
     shop.revert("")
     assert "0 to patch" in shop.revert()
+    shop.since = between
+    assert "an earlier revert" in shop.revert(status=1)
 
 
 def from_recording(shop):
@@ -186,8 +189,10 @@ def autoscaled(shop):
     wait_until("the autoscaler has acted", lambda: shop.kubectl("get hpa web -o jsonpath={.status.lastScaleTime}"))
     shop.kubectl("set image deployment/web web=localhost/missing:1")
     assert "replicas" not in shop.changed() + shop.revert("--wait 2s deployment web")
+    shop.kubectl("scale deployment/web --current-replicas 2 --replicas 0")
+    assert "replicas" in shop.changed()
     shop.kubectl("delete hpa web")
-    shop.kubectl("scale deployment/web --current-replicas 2 --replicas 1")
+    shop.kubectl("scale deployment/web --replicas 1")
 
 
 def rejected_by_validation(shop):

@@ -40,6 +40,9 @@ package struct ObjectEdit {
         }
     }
 
+    /// Whether the last write of a field was that of an earlier revert.
+    package var undoesRevert: Bool { allFields.contains { $0.managers.last == Self.fieldManager } }
+
     var isByHelm: Bool { allFields.contains { $0.managers.contains { $0.contains("helm") } } }
 
     /// The arguments that name the object for kubectl, in the version that the patches are for.

@@ -394,6 +394,9 @@ package struct UndeletePlan {
         }
         if item.key.qualifiedResource == "nodes" { notes.append("its machine may have been removed on purpose") }
         if item.key.qualifiedResource == "pods", item.target.hasFailed { notes.append("it had already failed, and will not run") }
+        if item.target.canEnd, item.target.binding != nil, !item.target.run.isFinished {
+            notes.append("it had not finished, and starts again from the beginning")
+        }
         if let member = item.member {
             if member.isEarly { notes.append("it was deleted while its owner still existed, perhaps on purpose") }
             if member.isEdited { notes.append("it loses the changes made after the accident began, which `kube history` shows") }
