@@ -175,15 +175,21 @@ class Cluster:
         first, tag = self.nodes[0], "10" + self.image.split(":")[1]
         self.tag(self.image, f"localhost/etclite/etcd:{tag}")
         store = {"etcd": {"local": {"imageRepository": "localhost/etclite", "imageTag": tag}}}
-        first.shell("cat >kubeadm.yaml; kubeadm init --config kubeadm.yaml", self.configuration(store))
+        first.shell("cat >kubeadm.yaml; kubeadm init --config kubeadm.yaml --skip-phases addon/kube-proxy", self.configuration(store))
+        self.start_proxy()
         join = first.shell("kubeadm token create --print-join-command")
         for node in self.nodes[1:]:
             node.shell(f"{join} {JOIN_FLAGS}")
         self.kubectl("wait", "nodes", "--all", "--for", "condition=Ready", "--timeout", "10m")
 
+    def start_proxy(self):
+        """Without a request, kube-proxy starves on a busy machine. Adding one later restarts it, and it then loses its Services."""
+        manifest = self.nodes[0].shell("kubeadm init phase addon kube-proxy --config kubeadm.yaml --print-manifest")
+        *others, daemons = yaml.safe_load_all(manifest)
+        daemons["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "100m"}}
+        self.kubectl("create", "--filename", "-", input=yaml.safe_dump_all([*others, daemons]))
+
     def start_addons(self):
-        # Without a request it starves on a busy machine, and Services keep sending clients to Pods that are gone.
-        self.kubectl("-n", "kube-system", "set", "resources", "daemonset/kube-proxy", "--requests", "cpu=100m")
         shutil.copy(self.nodes[0].root / "etc/kubernetes/admin.conf", self.shared / "provisioner.conf")
         self.kubectl("apply", "--filename", "-", input=(HERE / "addons.yaml").read_text())
         for node in self.nodes:
