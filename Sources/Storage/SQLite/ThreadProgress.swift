@@ -37,7 +37,7 @@ package final class ThreadProgress: Sendable {
         isIdle.store(true, ordering: .relaxed)
         defer {
             record(-1)
-            isIdle.store(false, ordering: .relaxed)
+            isIdle.store(false, ordering: .releasing)
         }
         return wait()
     }
@@ -66,7 +66,7 @@ package final class ThreadProgress: Sendable {
 
     /// Returns whether the thread has work, and has not advanced since the previous call.
     package func sampleIsBlocked() -> Bool {
-        if isIdle.load(ordering: .relaxed) { return false }
+        if isIdle.load(ordering: .acquiring) { return false }
         var time = timespec()
         let clock = cpuClock.load(ordering: .relaxed)
         // Without that clock the time stays zero, and only the steps count.
