@@ -5,15 +5,6 @@ import Testing
 @Suite("Monitoring", .blocking)
 struct MonitoringTests {
     private static let files = Repository.root + "/tools/packaging/monitoring"
-    private static let prometheus = program("prometheus")
-    private static let promtool = program("promtool")
-
-    /// `tools/setup` unpacks the programs instead of installing their service.
-    private static func program(_ name: String) -> String? {
-        let unpacked = Repository.root + "/.build-clients/prometheus/usr/bin/" + name
-        return Files.exists(unpacked) ? unpacked : Program.isInstalled(name) ? name : nil
-    }
-
     /// The rows of docs/metrics.md by metric name. A name that ends in `*` is a prefix.
     private static func table() throws -> [String: (type: String, status: String)] {
         let text = String(decoding: try Files.read(Repository.root + "/docs/metrics.md"), as: UTF8.self)
@@ -88,23 +79,24 @@ struct MonitoringTests {
         for (series, shape) in theirs.shapes { #expect(ourShapes[series] ?? shape == shape, "\(series)") }
     }
 
-    @Test("The alert rules are valid and fire as their unit tests expect", .enabled(if: promtool != nil, "needs promtool"))
+    @Test(
+        "The alert rules are valid and fire as their unit tests expect",
+        .enabled(if: Program.isInstalled("promtool"), "needs promtool"))
     func rulesPassPromtool() throws {
-        let promtool = try #require(Self.promtool)
         for arguments in [["check", "rules", Self.files + "/alerts.yml"], ["test", "rules", Self.files + "/alerts-test.yml"]] {
-            let run = try Run(promtool, arguments, seconds: 600)
+            let run = try Run("promtool", arguments, seconds: 600)
             #expect(run.succeeded, "\(run.text)")
         }
     }
 
     @Test(
         "Prometheus scrapes a cluster, and every dashboard query and every series of the rules has data",
-        .enabled(if: prometheus != nil && promtool != nil, "needs prometheus"))
+        .enabled(if: ["prometheus", "promtool"].allSatisfy(Program.isInstalled), "needs prometheus"))
     func prometheusAnswersDashboardAndRules() throws {
         let testDir = try TestDirectory()
         let cluster = try Self.cluster(in: testDir)
         try Files.write(Array(try MetricsPage(port: cluster.ports[0]).text.utf8), to: testDir("page"))
-        let lint = try Run("sh", ["-c", #""$0" check metrics <"$1""#, try #require(Self.promtool), testDir("page")])
+        let lint = try Run("sh", ["-c", #"promtool check metrics <"$0""#, testDir("page")])
         // Some of etcd's names break the naming conventions, as does the unit of one name that is already released.
         let complaints = lint.text.split(separator: "\n").filter {
             !($0.hasPrefix("etcd_") && $0.contains(" suffix")) && !$0.hasPrefix("etclite_tls_days_until_expiry use base unit")
@@ -127,7 +119,7 @@ struct MonitoringTests {
         try Files.write(Array(configuration.utf8), to: testDir("prometheus.yml"))
         let port = try Ports.free()
         let prometheus = try Child(
-            try #require(Self.prometheus),
+            "prometheus",
             [
                 "--config.file", testDir("prometheus.yml"), "--storage.tsdb.path", testDir("tsdb"),
                 "--web.listen-address=127.0.0.1:\(port)",

@@ -2,7 +2,7 @@ import Foundation
 
 /// A PostgreSQL instance managed by Patroni. Both are killed on deinit.
 ///
-/// PostgreSQL does not run as root, so it runs as Debian's `postgres` user when the tests run as root.
+/// PostgreSQL does not run as root. In a user namespace, root has another ID and can still read the checkout.
 final class PatroniNode {
     let name: String
     let directory: String
@@ -10,18 +10,17 @@ final class PatroniNode {
     private let api: UInt16
     private(set) var child: Child?
 
-    /// The binary directory of the newest installed PostgreSQL.
-    static let binDirectory = Files.names("/usr/lib/postgresql").compactMap { Int($0) }.max().map {
-        "/usr/lib/postgresql/\($0)/bin"
-    }
+    private static let versions = Repository.root + "/.build-clients/debian/usr/lib/postgresql"
+
+    /// The binary directory of the newest PostgreSQL that `tools/setup` has unpacked.
+    static let binDirectory = Files.names(versions).compactMap { Int($0) }.max().map { "\(versions)/\($0)/bin" }
 
     static var isAvailable: Bool {
         Program.isInstalled("patroni") && binDirectory != nil && Program.python.has("etcd")
-            && (getuid() != 0 || getpwnam("postgres") != nil && Program.isInstalled("setpriv"))
+            && (try? Run("env", userSwitchCommand + ["true"]))?.succeeded == true
     }
 
-    private static let userSwitchCommand =
-        getuid() == 0 ? ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--init-groups"] : []
+    private static let userSwitchCommand = getuid() == 0 ? ["unshare", "--map-user=nobody", "--map-group=nogroup"] : []
 
     /// - Parameters:
     ///   - section: The configuration section that selects the API: `etcd` or `etcd3`.
@@ -59,9 +58,6 @@ final class PatroniNode {
 
             """
         try settings.write(toFile: directory + "/patroni.yml", atomically: true, encoding: .utf8)
-        guard !Self.userSwitchCommand.isEmpty else { return }
-        let owner = try Run("chown", ["-R", "postgres:postgres", directory])
-        guard owner.succeeded else { throw Failure(owner.text) }
     }
 
     deinit { kill() }
