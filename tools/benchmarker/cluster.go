@@ -161,4 +161,14 @@ func (c cluster) connection(client int) connection {
 	return m.connections[client/len(c)%len(m.connections)]
 }
 
+// cpuMicroseconds returns the user and system time of all members; see proc_pid_stat(5).
+func (c cluster) cpuMicroseconds() (sum float64) {
+	const userField, systemField, microsecondsPerTick = 13, 14, 10_000
+	for _, m := range c {
+		fields := strings.Fields(readFile(fmt.Sprintf("/proc/%d/stat", m.Pid)))
+		sum += float64(must(strconv.Atoi(fields[userField]))+must(strconv.Atoi(fields[systemField]))) * microsecondsPerTick
+	}
+	return sum
+}
+
 func (c cluster) revision() int { return c.connection(0).do("KV/Range", encode("absent")).revision() }

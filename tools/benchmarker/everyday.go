@@ -13,7 +13,8 @@ func everydayRows() (rows []row) {
 	for _, rate := range everydayRates {
 		rows = append(rows,
 			row{fmt.Sprint("bytes-", rate), fmt.Sprintf("Bytes written for each, at %d a second", rate), "KB"},
-			row{fmt.Sprint("flushes-", rate), fmt.Sprintf("Flushes of the disk's cache, at %d a second", rate), "a write"})
+			row{fmt.Sprint("flushes-", rate), fmt.Sprintf("Flushes of the disk's cache, at %d a second", rate), "a write"},
+			row{fmt.Sprint("cpu-", rate), fmt.Sprintf("CPU time for each, at %d a second", rate), "µs"})
 	}
 	return rows
 }
@@ -33,12 +34,14 @@ func measureEveryday(f figures) {
 	for _, rate := range everydayRates {
 		c.start(current.Server)
 		first, bytes, flushes := c.revision(), deviceBytes(), deviceCounter(cacheFlushes)
+		cpu := c.cpuMicroseconds()
 		for half := 0; half < 2; half++ {
 			start := c.revision()
 			paced(rate, everydayLength()/2, p.write)
 			c.connection(0).do("KV/Compact", encode(start))
 		}
 		writes := float64(c.revision() - first)
+		f[fmt.Sprint("cpu-", rate)] = (c.cpuMicroseconds() - cpu) / writes
 		c[0].stop(syscall.SIGTERM)
 		f[fmt.Sprint("bytes-", rate)] = (deviceBytes() - bytes) / 1000 / writes
 		f[fmt.Sprint("flushes-", rate)] = (deviceCounter(cacheFlushes) - flushes) / writes

@@ -20,6 +20,9 @@ type row struct{ id, title, unit string }
 // The figures of one run, by the ID of their row.
 type figures map[string]float64
 
+// cpuOf returns the ID of the CPU time that is shown beside a row.
+func cpuOf(id string) string { return id + ", cpu" }
+
 // A size is a number to which --scale applies, in multiples of `step`.
 type size struct{ full, step int }
 

@@ -116,7 +116,7 @@ func measureKubernetes(f figures) {
 		check(revision == expected, "the watch got revision %d instead of %d", revision, expected)
 	})
 	fixed := p.compactDuring(func(length time.Duration) { f["fixed-p99"] = paced(1000, length, p.write).quantile(0.99) })
-	highest := p.compactDuring(func(length time.Duration) { f["highest"] = rate(manyClients, length, p.write) })
+	highest := p.compactDuring(func(length time.Duration) { f.addRate("highest", c, manyClients, length, p.write) })
 	if fixed > 0 {
 		f["fixed-bytes"], f["highest-bytes"] = fixed, highest
 	}

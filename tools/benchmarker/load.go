@@ -90,6 +90,13 @@ func rate(clients int, length time.Duration, request func(client int)) float64 {
 	return stop() / time.Since(start).Seconds()
 }
 
+// addRate records the rate of a closed loop, and the CPU time that the members spent on each request.
+func (f figures) addRate(id string, c cluster, clients int, length time.Duration, request func(client int)) {
+	start, before := time.Now(), c.cpuMicroseconds()
+	f[id] = rate(clients, length, request)
+	f[cpuOf(id)] = (c.cpuMicroseconds() - before) / (f[id] * time.Since(start).Seconds())
+}
+
 // paced returns latencies in milliseconds. Each counts from the time when its request was due, so that a stall is charged to
 // all requests that it delays.
 func paced(perSecond int, length time.Duration, request func(client int)) sample {

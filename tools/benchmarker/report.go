@@ -16,23 +16,35 @@ type comparison struct {
 
 func (r *results) compare(g group) (comparisons []comparison) {
 	for _, row := range g.rows {
-		c := comparison{row: row}
-		for round := 0; round < *rounds; round++ {
-			ours, hasOurs := r.Runs[runName(g, "etclite", round)][row.id]
-			theirs, hasTheirs := r.Runs[runName(g, "etcd", round)][row.id]
-			if hasOurs {
-				c.ours = append(c.ours, ours)
-			}
-			if hasTheirs {
-				c.theirs = append(c.theirs, theirs)
-			}
-			if hasOurs && hasTheirs && row.unit != "count" {
-				c.ratios = append(c.ratios, row.ratio(ours, theirs))
-			}
-		}
-		comparisons = append(comparisons, c)
+		comparisons = append(comparisons, r.compareRow(g, row))
 	}
 	return comparisons
+}
+
+func (r *results) compareRow(g group, row row) comparison {
+	c := comparison{row: row}
+	for round := 0; round < *rounds; round++ {
+		ours, hasOurs := r.Runs[runName(g, "etclite", round)][row.id]
+		theirs, hasTheirs := r.Runs[runName(g, "etcd", round)][row.id]
+		if hasOurs {
+			c.ours = append(c.ours, ours)
+		}
+		if hasTheirs {
+			c.theirs = append(c.theirs, theirs)
+		}
+		if hasOurs && hasTheirs && row.unit != "count" {
+			c.ratios = append(c.ratios, row.ratio(ours, theirs))
+		}
+	}
+	return c
+}
+
+// medians is empty unless both servers were measured.
+func (c comparison) medians() string {
+	if len(c.ratios) == 0 {
+		return ""
+	}
+	return formatNumber(c.ours.quantile(0.5)) + " / " + formatNumber(c.theirs.quantile(0.5))
 }
 
 func (r row) ratio(ours, theirs float64) float64 {
@@ -96,15 +108,19 @@ func (s setup) String() string {
 }
 
 func (r *results) markdown() string {
-	table, losses := "| Workload | Unit | etclite | etcd | Ratio |\n|---|---|--:|--:|--:|\n", []string{}
+	table, losses := "| Workload | Unit | etclite | etcd | Ratio | CPU µs each, etclite / etcd |\n|---|---|--:|--:|--:|--:|\n", []string{}
 	for _, g := range groups() {
 		if g.title != "" {
-			table += fmt.Sprintf("| **%s** | | | | |\n", g.title)
+			table += fmt.Sprintf("| **%s** | | | | | |\n", g.title)
 		}
 		for _, c := range r.compare(g) {
-			table += fmt.Sprintf("| %s | %s | %v | %v | %v |\n", c.title, c.unit, c.ours, c.theirs, c.ratios)
+			cpu := r.compareRow(g, row{id: cpuOf(c.id), unit: "µs"})
+			table += fmt.Sprintf("| %s | %s | %v | %v | %v | %s |\n", c.title, c.unit, c.ours, c.theirs, c.ratios, cpu.medians())
 			if loss := c.loss(); loss != "" {
 				losses = append(losses, fmt.Sprintf("%s. %s: %s", g.title, c.title, loss))
+			}
+			if loss := cpu.loss(); loss != "" {
+				losses = append(losses, fmt.Sprintf("%s. %s, CPU time: %s", g.title, c.title, loss))
 			}
 		}
 	}

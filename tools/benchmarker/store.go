@@ -105,9 +105,9 @@ func (s *store) writer(clients int) func(client int) {
 	}
 }
 
-func (s *store) putRate(clients int, length time.Duration) float64 {
+func (s *store) measurePuts(f figures, id string, clients int, length time.Duration) {
 	defer s.verify()
-	return rate(clients, length, s.writer(clients))
+	f.addRate(id, s.cluster, clients, length, s.writer(clients))
 }
 
 // list reads a random namespace in two pages of one revision, as kube-apiserver does.

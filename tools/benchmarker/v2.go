@@ -64,12 +64,12 @@ func (c *v2Clients) create(client int) {
 func measureV2(c cluster, f figures) {
 	clients := connectV2(c)
 	each(manyClients, namespaceKeys, func(client, n int) { clients.set(client, fmt.Sprint("read/", n), v2Value(n)) })
-	f["v2-get"] = rate(manyClients, *duration, func(client int) {
+	f.addRate("v2-get", c, manyClients, *duration, func(client int) {
 		n := rand.Intn(namespaceKeys)
 		clients[client].expect("GET", fmt.Sprint("read/", n), "", v2Value(n), 1)
 	})
-	f["v2-list"] = rate(16, *duration, func(client int) { clients[client].expect("GET", "read", "", `value":`, namespaceKeys) })
-	f["v2-put"] = rate(manyClients, *duration, clients.create)
+	f.addRate("v2-list", c, 16, *duration, func(client int) { clients[client].expect("GET", "read", "", `value":`, namespaceKeys) })
+	f.addRate("v2-put", c, manyClients, *duration, clients.create)
 	f["v2-watch"] = fanOut(func(_ int, deliver func(int)) {
 		events := json.NewDecoder(dialV2(c[0]).send("GET", "watched?wait=true&stream=true", ""))
 		go func() {

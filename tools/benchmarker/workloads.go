@@ -14,30 +14,31 @@ func measureSingle(f figures) {
 	c := startCluster(current.Server, 1, "--enable-v2")
 	s := fill(c, "/small", smallKeys.scaled(), smallBytes)
 	time.Sleep(*duration / 3) // Reads should find the keys in the database, not in a write buffer.
-	f["get"] = rate(manyClients, *duration, s.get)
-	f["list"] = rate(16, *duration, s.list)
-	f["serial-put"] = s.putRate(1, *duration)
+	f.addRate("get", c, manyClients, *duration, s.get)
+	f.addRate("list", c, 16, *duration, s.list)
+	s.measurePuts(f, "serial-put", 1, *duration)
 	listers := *s
 	listers.cluster = cluster{{url: c[0].url}}
 	listers.cluster[0].connect() // On shared connections, the puts would queue behind the lists.
 	stopListing := repeat(16, listers.list)
+	// No CPU time, because most of it is that of the lists.
 	f["put-beside-lists"] = rate(4, *duration, s.writer(4))
 	stopListing()
-	f["put"] = s.putRate(manyClients, *duration)
+	s.measurePuts(f, "put", manyClients, *duration)
 	f["watch"] = fanOut(func(watcher int, deliver func(int)) {
 		c.connection(watcher).watch(encode("watched"), func(pair message) { deliver(must(strconv.Atoi(string(pair.child(valueField))))) })
 	}, func(value int) { c.connection(0).do("KV/Put", encode("watched", strconv.Itoa(value))) })
 	measureV2(c, f)
-	f["large-put"] = fill(c, "/large", 64, largeBytes).putRate(16, *duration)
+	fill(c, "/large", 64, largeBytes).measurePuts(f, "large-put", 16, *duration)
 }
 
 func measureCluster(f figures) {
 	c := startCluster(current.Server, 3, "--enable-v2")
 	s := fill(c, "/small", smallKeys.scaled(), smallBytes)
 	time.Sleep(*duration / 3)
-	f["get"] = rate(manyClients, *duration, s.get)
-	f["put"] = s.putRate(manyClients, *duration)
-	f["v2-put"] = rate(manyClients, *duration, connectV2(c).create)
+	f.addRate("get", c, manyClients, *duration, s.get)
+	s.measurePuts(f, "put", manyClients, *duration)
+	f.addRate("v2-put", c, manyClients, *duration, connectV2(c).create)
 }
 
 func measureLarge(f figures) {
@@ -45,9 +46,9 @@ func measureLarge(f figures) {
 	s := fill(c, "/registry/pods", largeKeys.scaled(), objectBytes)
 	syncDisk()
 	readTree(c[0].directory)
-	f["get"] = rate(manyClients, *duration, s.get)
-	f["list"] = rate(4, *duration, s.list)
-	f["put"] = s.putRate(manyClients, 3**duration)
+	f.addRate("get", c, manyClients, *duration, s.get)
+	f.addRate("list", c, 4, *duration, s.list)
+	s.measurePuts(f, "put", manyClients, 3**duration)
 	f["memory"] = c[0].memory("RssAnon")
 
 	c[0].stop(syscall.SIGKILL)
