@@ -1,4 +1,7 @@
-"""The scenarios of tools/release-tests/upgrade. Arguments: the directories of the old and the new programs, and one to work in."""
+"""Clusters whose members run either of two builds.
+
+A script that imports this has three arguments: the directories of the old and the new programs, and one to work in.
+"""
 
 import base64
 import contextlib
@@ -6,6 +9,7 @@ import http.client
 import itertools
 import json
 import os
+import re
 import signal
 import socket
 import sqlite3
@@ -16,7 +20,8 @@ import time
 from pathlib import Path
 
 OLD, NEW, WORK = (Path(argument) for argument in sys.argv[1:])
-NOTE_KIND = 200  # the entry kind of next-release.patch
+PASSWORD = "secret"
+SHORT_LOG = ["--snapshot-count=100", "--snapshot-catchup-entries=100"]
 cleanup = contextlib.ExitStack()
 
 
@@ -51,10 +56,6 @@ def query(path, sql):
         return database.execute(sql).fetchone()[0]
 
 
-def is_migrated(path):
-    return query(path, "SELECT count(*) FROM sqlite_schema WHERE name = 'notes'") == 1
-
-
 def encode(text):
     return base64.b64encode(text.encode()).decode()
 
@@ -74,6 +75,7 @@ class Member:
         self.state, self.raft_log = self.directory / "member/tree.db", self.directory / "member/log.db"
         self.identity = ["--name", name, "--data-dir", self.directory, "--initial-advertise-peer-urls", self.peer_url]
         self.flags, self.process, self.log, self.starts = [], None, None, 0
+        self.token = None
 
     def spawn(self, programs, failpoint=""):
         self.starts += 1
@@ -99,24 +101,48 @@ class Member:
         self.process.wait(60)
 
     def call(self, path, body=None, method="POST", seconds=10):
+        """Logs in as root if the member asks for a user."""
+        try:
+            return self.request(path, body, method, seconds, self.token)
+        except Unavailable as error:
+            if not re.search("user name is empty|invalid auth token|auth store is old", str(error)):
+                raise
+        self.token = self.log_in("root")
+        return self.request(path, body, method, seconds, self.token)
+
+    def log_in(self, user):
+        return self.request("/v3/auth/authenticate", {"name": user, "password": PASSWORD})["token"]
+
+    def request(self, path, body=None, method="POST", seconds=10, token=None):
         kind = "x-www-form-urlencoded" if isinstance(body, str) else "json"
+        headers = {"Content-Type": f"application/{kind}"}
+        if path.startswith("/v2"):
+            headers["Authorization"] = "Basic " + encode(f"root:{PASSWORD}")
+        elif token:
+            headers["Authorization"] = token
         try:
             with contextlib.closing(http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=seconds)) as connection:
                 text = json.dumps(body) if isinstance(body, dict) else body
-                connection.request(method, path, text, {"Content-Type": f"application/{kind}"})
+                connection.request(method, path, text, headers)
                 response = connection.getresponse()
                 text = response.read()
         except (OSError, http.client.HTTPException) as error:
             raise Unavailable(error) from error
         if response.status >= 300:
             raise Unavailable(text)
-        return json.loads(text)
+        return json.loads(text or "{}")
+
+    def put(self, key, value):
+        return self.call("/v3/kv/put", {"key": encode(key), "value": encode(value)})
+
+    def alarms(self):
+        return [alarm["alarm"] for alarm in self.call("/v3/maintenance/alarm", {}).get("alarms", [])]
 
     def status(self):
         return self.call("/v3/maintenance/status", {})
 
     def upgrade(self, **request):
-        """The new program also tries to write its new entry kind for each of these calls."""
+        """The made-up next release also tries to write its new entry kind for each of these calls."""
         return self.call("/etclite/upgrade", request)
 
     def finalize(self, *flags, succeeds=True):
@@ -170,10 +196,6 @@ def make_leader(target, members):
     wait(f"{target.name} to lead", leads)
 
 
-def wait_until_finalizable(member):
-    wait("all members to be connected", lambda: not member.upgrade()["obstacles"])
-
-
 class Load:
     """Writes distinct keys through both APIs of each member, and remembers the acknowledged ones."""
 
@@ -192,7 +214,7 @@ class Load:
                 if key.startswith("/v2"):
                     member.call("/v2/keys" + key, f"value={value}", "PUT")
                 else:
-                    member.call("/v3/kv/put", {"key": encode(key), "value": encode(value)})
+                    member.put(key, value)
                 self.acknowledged[key] = value
                 self.times.append(time.monotonic())
                 if number % 10 == 0:
@@ -227,11 +249,12 @@ def restore(name, tool, server, source, expected):
     return member
 
 
-class RollingUpgrade:
-    def __init__(self):
-        self.archive, self.index_before_finalizing = WORK / "archive", 0
-        flags = ["--snapshot-count=100", "--snapshot-catchup-entries=100", "--archive-interval=5s", "--archive-dir", self.archive]
-        self.members = start_cluster({"a": OLD, "b": OLD, "c": OLD}, flags)
+class LoadedCluster:
+    """Three members of the old build, with an archive."""
+
+    def __init__(self, names, flags=()):
+        self.archive = WORK / f"archive-{names}"
+        self.members = start_cluster(dict.fromkeys(names, OLD), ["--archive-interval=5s", "--archive-dir", self.archive, *flags])
         self.load = Load(self.members)
         self.load.advance()
 
@@ -250,172 +273,14 @@ class RollingUpgrade:
         wait("the snapshot", lambda: "applied snapshot" in member.log.read_text() or "applied incoming" in member.log.read_text())
         expect_keys(member, dict(self.load.acknowledged))
 
-    def forward(self):
-        a, b, c = self.members
-        step("forward; a new member gets the snapshot of an old one")
-        a.stop()
-        self.catch_up_by_snapshot(a, NEW)
-        self.switch(b, NEW, signal.SIGKILL)
-        assert "(c) does not support format 2" in a.finalize("--yes", succeeds=False)
-        for member in self.members:
-            with contextlib.suppress(Unavailable):
-                member.upgrade(format=2)
-                raise AssertionError(f"{member.name} has finalized although c is old")
-        c.stop()
-        assert "(c) is not connected" in a.finalize("--yes", succeeds=False)
-        c.start(NEW)
-        wait("the new etcd version", lambda: c.call("/version", method="GET")["etcdcluster"] == "3.99.0")
-        wait_until_finalizable(a)
-        assert "Nothing was changed" in a.finalize(succeeds=False)
-
-    def back(self):
-        a, b, c = self.members
-        step("the old program reads what the new one backs up and restores")
-        expected = dict(self.load.acknowledged)
-        run(NEW / "etcliteutl", "backup", "--endpoints", a.url, WORK / "before.db")
-        restore("from-backup", NEW, OLD, [WORK / "before.db"], expected)
-        step("back; an old member gets the snapshot of a new one")
-        a.stop()
-        self.catch_up_by_snapshot(a, OLD)
-        self.switch(b, OLD, signal.SIGKILL)
-        c.stop()
-        run(NEW / "etcliteutl", "replay", c.directory, "--into", WORK / "c-replayed")
-        for directory in (c.directory, WORK / "c-replayed"):
-            run(OLD / "etcliteutl", "check", directory)
-        c.start(OLD)
-        run(OLD / "etcliteutl", "verify", self.archive)
-
-    def finalize(self):
-        a, b, c = self.members
-        step("forward again")
-        for member in self.members:
-            self.switch(member, NEW, failpoint="tree.migrated" if member is b else "")
-        step(f"the longest time without an acknowledged write was {self.load.longest_pause():.2f} s")
-        step("finalize; b dies within its migration, c before it has the entry, and a just after its response")
-        make_leader(a, self.members)
-        wait_until_finalizable(a)
-        self.index_before_finalizing = int(a.status()["raftIndex"])
-        c.process.send_signal(signal.SIGSTOP)
-        assert a.upgrade(format=2)["format"] == 2
-        c.stop(signal.SIGKILL)
-        assert b.process.wait(60) == -signal.SIGKILL and not is_migrated(b.state)
-        a.stop(signal.SIGKILL)
-        b.expect_no_rollback("raises the cluster to format 2")
-        a.spawn(NEW)
-        b.start(NEW)
-        c.spawn(OLD)
-        c.expect_exit("the cluster has a newer format")
-        assert not is_migrated(c.state)
-        self.catch_up_by_snapshot(c, NEW)
-
-    def heal(self):
-        step("a member heals in the new format")
-        member = self.members[0]
-        member.stop()
-        member.expect_no_rollback("supports only")
-        for path in member.directory.glob("member/tree.db*"):
-            path.unlink()
-        member.start(NEW)
-        self.load.advance()
-
-    def verify(self):
+    def stop_load(self):
+        """Returns the keys, once the archive has them."""
         self.load.stop()
         step(f"all {len(self.load.acknowledged)} acknowledged writes are on each member and in the archive")
         a, b, c = self.members
         keys = expect_keys(a, self.load.acknowledged)
         assert keys == b.keys() == c.keys()
-        assert not a.call("/v3/maintenance/alarm", {}).get("alarms")
+        assert not a.alarms()
         end = int(a.status()["raftIndex"])
         wait("the archive", lambda: any(int(path.name.split("-")[2]) >= end for path in self.archive.glob("*/log-*.zst")))
-        for member in self.members:
-            member.stop()
-            member.start(NEW)
-        for member in self.members:
-            member.stop()
-            run(NEW / "etcliteutl", "check", member.directory)
-            assert is_migrated(member.raft_log)
-        assert {is_migrated(path) for path in b.directory.glob("member/history/log-*.db")} == {False, True}
-        run(NEW / "etcliteutl", "verify", self.archive)
-        # Without the later base snapshots, the replay must cross the change of format.
-        for base in self.archive.glob("*/base-*"):
-            if int(base.name.split("-")[1]) > self.index_before_finalizing:
-                base.unlink()
-        restored = restore("from-archive", NEW, NEW, ["--archive", self.archive], keys)
-        notes = {query(member.state, "SELECT max(entry) FROM notes") for member in (a, b, c, restored)}
-        assert len(notes) == 1 and None not in notes, f"the entries of the new kind had different effects: {notes}"
-        report = run(OLD / "etcliteutl", "restore", "--archive", self.archive, "--data-dir", WORK / "partial", succeeds=False)
-        assert "supports only" in report and "Choose" not in report, report
-        for command in (["verify", self.archive], ["status", a.directory, b.directory]):
-            report = run(OLD / "etcliteutl", *command, succeeds=False)
-            assert "newer" in report.splitlines()[-1], report
-        for name, source, migrated in (("salvaged-old", WORK / "before.db", False), ("salvaged-new", b.directory, True)):
-            run(NEW / "etcliteutl", "salvage", source, "--into", WORK / name)
-            assert is_migrated(WORK / name / "member/tree.db") == migrated
-
-
-def add_learner(name, members):
-    learner = Member(name)
-    members[0].call("/v3/cluster/member/add", {"peerURLs": [learner.peer_url], "isLearner": True})
-    learner.flags = [*initial_cluster([*members, learner]), "--initial-cluster-state=existing"]
-    return learner
-
-
-def join():
-    step("a learner must support the format too, and an old program cannot join afterwards")
-    [founder] = start_cluster({"founder": NEW}, ["--max-learners=2"])
-    learner = add_learner("learner", [founder])
-    assert "is not connected" in founder.finalize("--yes", succeeds=False)
-    learner.start(NEW)
-    learner.stop()
-    learner.start(OLD)
-    wait("the learner's handshake", lambda: "does not support" in founder.finalize("--yes", succeeds=False))
-    learner.stop()
-    learner.start(NEW)
-    wait_until_finalizable(founder)
-    assert "is finalized" in founder.finalize("--yes") and "nothing to finalize" in founder.finalize("--yes")
-    late = add_learner("late", [founder, learner])
-    wait("the addition", lambda: len(learner.upgrade()["members"]) == 3)
-    late.spawn(OLD)
-    late.expect_exit("which has format 2")
-    assert not late.data()
-    late.start(NEW)
-    wait("the migration", lambda: is_migrated(late.state))
-
-
-def race():
-    step("mixed programs found a cluster; a member is rolled back while the finalizing entry is not yet committed")
-    members = x, y, z = start_cluster({"x": NEW, "y": NEW, "z": OLD}, ["--election-timeout=5000"])
-    z.stop()
-    z.start(NEW)
-    make_leader(x, members)
-    wait("the new etcd version", lambda: y.call("/version", method="GET")["etcdcluster"] == "3.99.0")
-    # The commit waits for this slow disk.
-    y.stop()
-    y.start(NEW, failpoint="log.append.begin:10000ms")
-    wait_until_finalizable(x)
-    z.process.send_signal(signal.SIGSTOP)
-    with contextlib.suppress(Unavailable):
-        x.call("/etclite/upgrade", {"format": 2}, seconds=1)
-    wait("the entry", lambda: query(x.raft_log, "SELECT count(*) FROM log WHERE kind = 2 AND operation = 7"))
-    z.stop(signal.SIGKILL)
-    z.spawn(OLD)
-    wait("z to reject the entry", lambda: "cannot apply it" in z.log.read_text())
-    z.expect_exit("the cluster has a newer format")
-    z.start(NEW)
-    assert z.upgrade()["format"] == 2
-    wait("an entry of the new kind", lambda: query(z.raft_log, f"SELECT count(*) FROM log WHERE kind = {NOTE_KIND}"))
-
-
-def rolling():
-    upgrade = RollingUpgrade()
-    upgrade.forward()
-    upgrade.back()
-    upgrade.finalize()
-    upgrade.heal()
-    upgrade.verify()
-
-
-for scenario in (join, race, rolling):
-    with cleanup:
-        scenario()
-step("passed")
+        return keys

@@ -1,0 +1,236 @@
+"""Runs the previous release beside this one. two_builds.py describes the arguments. Needs a mount namespace of its own."""
+
+import base64
+import itertools
+import json
+import os
+import shutil
+import signal
+import subprocess
+import time
+
+from two_builds import (NEW, OLD, PASSWORD, SHORT_LOG, WORK, Load, LoadedCluster, Unavailable, cleanup, encode, expect_keys,
+                        make_leader, query, restore, run, start_cluster, step, wait)
+
+AS_ROOT = ["--user", f"root:{PASSWORD}"]
+
+
+def control(programs, member, *arguments, user="root", succeeds=True):
+    return run(programs / "etclitectl", "--endpoints", member.url, "--user", f"{user}:{PASSWORD}", *arguments, succeeds=succeeds)
+
+
+def enable_users(member):
+    for command in (f"user add root:{PASSWORD}", "user grant-role root root", f"user add app:{PASSWORD}", "role add app",
+                    "role grant-permission app readwrite /app/ --prefix", "user grant-role app app", "auth enable"):
+        run(OLD / "etclitectl", "--endpoints", member.url, *command.split())
+    member.call("/v2/auth/users/root", {"user": "root", "password": PASSWORD}, "PUT")
+    member.call("/v2/auth/enable", method="PUT")
+
+
+class Recorder:
+    def __init__(self, members):
+        self.members = members
+        self.directory = WORK / "recording"
+        self.start(OLD)
+
+    def start(self, programs):
+        endpoints = ",".join(member.url for member in self.members)
+        with (WORK / "recorder.log").open("a") as log:
+            command = [programs / "etcliteutl", "record", "--endpoints", endpoints, "--data-dir", self.directory, *AS_ROOT]
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        cleanup.callback(self.process.wait)
+        cleanup.callback(self.process.kill)
+        self.catch_up()
+
+    def catch_up(self):
+        key = f"marker/{time.time()}"
+        wait("a write", lambda: self.members[0].put(key, "value"))
+        command = [NEW / "etcliteutl", "get", self.directory, key, "--v3"]
+        wait("the recorder", lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)
+
+    def stop(self, how):
+        assert self.process.poll() is None, "the recorder had exited; see recorder.log"
+        self.process.send_signal(how)
+        self.process.wait(60)
+
+
+class RollingUpgrade(LoadedCluster):
+    def __init__(self):
+        super().__init__("abc")
+        enable_users(self.members[0])
+        self.recorder = Recorder(self.members)
+        self.recorded_since = self.members[0].status()["header"]["revision"]
+        self.writes_of_app = 0
+
+    def use_history(self):
+        """Through each member, with the client of each release."""
+        for member, programs in itertools.product(self.members, (OLD, NEW)):
+            written = control(programs, member, "put", "/app/setting", "right", "-w", "json", user="app")
+            self.writes_of_app += 1
+            assert "permission denied" in control(programs, member, "put", "/other", "wrong", user="app", succeeds=False)
+            control(programs, member, "del", "/app/setting")
+            control(programs, member, "revert", "/app/", "--to", f"@{json.loads(written)['header']['revision']}", "--yes")
+            assert "right" in control(programs, member, "get", "/app/setting")
+            history = control(programs, member, "history", "/", "--prefix", "--by", "app")
+            assert history.count("\n") == history.count("/app/setting") == self.writes_of_app, history
+
+    def roll(self, programs):
+        a, b, c = self.members
+        self.switch(a, programs)
+        make_leader(a, self.members)
+        self.use_history()
+        self.switch(b, programs, signal.SIGKILL)
+        make_leader(c, self.members)
+        self.use_history()
+        self.switch(c, programs)
+        self.recorder.stop(signal.SIGKILL)
+        self.recorder.start(programs)
+
+    def verify(self):
+        keys = self.stop_load()
+        self.recorder.catch_up()
+        self.recorder.stop(signal.SIGTERM)
+        for name, writer, reader in (("old", OLD, NEW), ("new", NEW, OLD)):
+            run(writer / "etcliteutl", "backup", "--endpoints", self.members[0].url, *AS_ROOT, WORK / f"{name}.db")
+            restore(f"backup-{name}", reader, reader, [WORK / f"{name}.db"], keys)
+            restore(f"archive-{name}", writer, reader, ["--archive", self.archive], keys)
+        for member in self.members:
+            member.stop()
+        directories = [self.recorder.directory, *(member.directory for member in self.members)]
+        for programs, source in itertools.product((OLD, NEW), (self.archive, *directories)):
+            run(programs / "etcliteutl", "verify", source)
+        step("the recording and each member have the same changes")
+        histories = [self.changes(directory) for directory in directories]
+        assert histories[0] and all(history == histories[0] for history in histories)
+
+    def changes(self, directory):
+        arguments = ["history", directory, "/", "--prefix", "--v3", "--since", f"@{self.recorded_since}", "--json"]
+        lines = subprocess.check_output([NEW / "etcliteutl", *arguments]).splitlines()
+        return [(change["revision"], change["key"], change["after"]) for change in map(json.loads, lines)]
+
+
+def rolling():
+    cluster = RollingUpgrade()
+    for text, programs in (("upgrade", NEW), ("roll back", OLD), ("upgrade again", NEW)):
+        step(f"{text} under load, with users, an archive and a recorder")
+        cluster.roll(programs)
+    step(f"the longest time without an acknowledged write was {cluster.load.longest_pause():.2f} s")
+    cluster.verify()
+
+
+def snapshots():
+    step("each release gets the snapshot of the other")
+    cluster = LoadedCluster("def", SHORT_LOG)
+    first, *others = cluster.members
+    first.stop()
+    cluster.catch_up_by_snapshot(first, NEW)
+    for member in others:
+        cluster.switch(member, NEW)
+    first.stop()
+    cluster.catch_up_by_snapshot(first, OLD)
+    cluster.stop_load()
+
+
+def unflushed_writes():
+    step("the old program takes over writes that the new one had not flushed, and the new tool sees the later ones")
+    [member] = start_cluster({"sole": NEW})
+    member.call("/v2/keys/v2/any", "value=any", "PUT")
+    written = {}
+
+    def is_state_behind():
+        key = f"/trickle/{len(written)}"
+        member.put(key, "value")
+        written[key] = "value"
+        time.sleep(0.1)
+        return query(member.state, "SELECT count(*) FROM v3_revisions") <= len(written) - 10
+
+    wait("a deferred flush", is_state_behind)
+    member.stop(signal.SIGKILL)
+    member.start(OLD)
+    expect_keys(member, written)
+    member.put("/after-rollback", "value")
+    wait("the new tool", lambda: "/after-rollback" in run(NEW / "etcliteutl", "ls", member.directory, "--v3"))
+    member.stop(signal.SIGKILL)
+    member.start(NEW)
+    expect_keys(member, written | {"/after-rollback": "value"})
+
+
+def legacy_rules():
+    step("old members apply a compaction that only --legacy-auth admits")
+    members = lenient, leader, _ = start_cluster({"g": NEW, "h": OLD, "i": OLD})
+    lenient.stop()
+    lenient.flags.append("--legacy-auth")
+    lenient.start(NEW)
+    make_leader(leader, members)
+    enable_users(leader)
+    revision = leader.put("/key", "value")["header"]["revision"]
+    assert "permission denied" in control(NEW, leader, "compaction", revision, user="app", succeeds=False)
+    control(NEW, lenient, "compaction", revision, user="app")
+    for member in members:
+        assert "has been compacted" in control(NEW, member, "get", "/key", "--rev", "1", succeeds=False)
+
+
+def lost_volume():
+    step("a member with --auto-join returns once the leader has that flag too, and is rolled back")
+    members = lost, helper, leader = start_cluster({"j": OLD, "k": OLD, "l": OLD})
+    load = Load(members)
+    for member in lost, helper:
+        member.stop()
+        member.flags.append("--auto-join")
+        member.start(NEW)
+    make_leader(leader, members)
+    identity = lost.status()["header"]["member_id"]
+    lost.stop(signal.SIGKILL)
+    shutil.rmtree(lost.directory)
+    lost.spawn(NEW)
+    wait("the reason to wait", lambda: "it runs without --auto-join" in lost.log.read_text())
+    make_leader(helper, [leader])
+    wait("the new member", lost.serves)
+    wait("the promotion", lambda: not lost.status().get("isLearner"))
+    assert lost.status()["header"]["member_id"] != identity
+    lost.stop()
+    lost.flags.remove("--auto-join")
+    lost.start(OLD)
+    load.advance()
+    load.stop()
+    for member in members:
+        expect_keys(member, load.acknowledged)
+
+
+def full_store():
+    step("a mixed cluster that fills its volumes can be emptied, also after a rollback")
+    programs = {"m": NEW, "n": NEW, "o": OLD}
+    for name in programs:
+        (WORK / name).mkdir()
+        run("mount", "-t", "tmpfs", "-o", "size=128M,mode=700", "volume", WORK / name)
+        cleanup.callback(run, "umount", WORK / name)
+    members = first, second, old = start_cluster(programs)
+    make_leader(old, members)
+    keys = (f"fill/{number}" for number in itertools.count())
+
+    def is_full():
+        try:
+            for key in itertools.islice(keys, 10):
+                old.put(key, base64.b64encode(os.urandom(75_000)).decode())
+        except Unavailable as error:
+            return "database space exceeded" in str(error)
+        return False
+
+    wait("a rejected write", is_full, seconds=300)
+    wait("the alarm", lambda: all(set(member.alarms()) == {"NOSPACE"} for member in members))
+    for member in first, second:
+        member.stop()
+        member.spawn(OLD)
+        wait(f"{member.name} to serve", member.alarms)
+    deletion = wait("the deletion", lambda: old.call("/v3/kv/deleterange", {"key": encode("fill/"), "range_end": encode("fill0")}))
+    old.call("/v3/kv/compaction", {"revision": deletion["header"]["revision"], "physical": True}, seconds=60)
+    # Without a quota of its own, 1.0.0 clears no alarm.
+    run(OLD / "etclitectl", "--endpoints", old.url, "alarm", "disarm")
+    for member in members:
+        wait("a write", lambda: member.put("/key", "value"))
+
+
+for scenario in (rolling, snapshots, unflushed_writes, legacy_rules, lost_volume, full_store):
+    with cleanup:
+        scenario()
+step("passed")
