@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:
-      image: swift:6.3-bookworm
+      image: swift:6.3.1-bookworm
       # Some end-to-end tests mount small file systems and create network namespaces.
       options: --privileged --init
     steps:
