@@ -1,6 +1,6 @@
 # See docs/helm.md.
 
-# Required, such as registry.example.com/etclite:VERSION. The image is in no public registry.
+# Required, such as registry.example.com/etclite:VERSION.
 image: ""
 imagePullSecrets: []
 
