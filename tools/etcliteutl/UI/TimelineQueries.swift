@@ -98,7 +98,7 @@ struct TimeAxis {
             }
         }
         // If no time has passed, all entries are in the last interval.
-        return repeatElement(bounds[0], count: count - bounds.count) + bounds + samples.suffix(1)
+        return Array(repeating: bounds[0], count: count - bounds.count) + bounds + samples.suffix(1)
     }
 
     /// Bisects for the last entry whose time `isEarly`; `start` if there is none.

@@ -45,7 +45,8 @@ extension V3 {
             throws(CommandError)
         {
             let (latencies, errors) = report.result
-            let throughput = Double(latencies.count) / (total / .seconds(1))
+            let elapsed: Double = total / Duration.seconds(1)
+            let throughput = Double(latencies.count) / elapsed
             let mean = latencies.reduce(0, +) / Double(max(latencies.count, 1))
             let deviation = (latencies.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / Double(max(latencies.count, 1)))
                 .squareRoot()
