@@ -128,5 +128,6 @@ struct TerminalTests {
         let text = try store.revert(["/", "--to", index], answering: "n").text
         #expect(text.contains("means revision 2. For revision \(index), give --to @\(index).\nRevert?"), "\(text)")
         #expect(try !store.revert("/", "--to", "@2", "--dry-run").text.contains("is a log index"))
+        #expect(try !store.revert("/", "--to", index, "--until", store.index(), "--dry-run").text.contains("is a log index"))
     }
 }

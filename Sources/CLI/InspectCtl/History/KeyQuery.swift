@@ -38,6 +38,7 @@ package struct KeyQuery {
     /// - Parameter limit: 0 for all changes.
     package func printHistory(since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool) async throws {
         let history = try await openHistory(from: since, to: until)
+        if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
         let end = if let until { try await history.position(at: until).index } else { history.now.index }
         let (ranges, shortfall) = try await Self.retainedRanges(of: history, since: since, upTo: end)
         let limit = limit == 0 ? Int.max : limit
@@ -87,6 +88,7 @@ package struct KeyQuery {
 
     package func printDifferences(from: Moment, to: Moment?) async throws {
         let history = try await openHistory(from: from, to: to)
+        if history.isInFuture(from) { errorLine("--from is in the future; check its date and time zone.") }
         let start = try await history.index(since: from)
         // Unlike `now`, this fails if corruption hides the latest changes.
         let last = try await history.position(at: to ?? .latest).index

@@ -31,6 +31,10 @@ enum Kubectl {
         if errors.firstRange(of: "due to an error in our request".utf8) != nil {
             return "its UID or its fields are not as in the preview; check that kubectl's context is this cluster"
         }
+        // kubectl's address when it has no configuration, as under sudo.
+        if errors.firstRange(of: "localhost:8080".utf8) != nil {
+            return "kubectl reaches no cluster; set KUBECONFIG, under kubeadm to /etc/kubernetes/admin.conf"
+        }
         let shown = isSecret ? errors.prefix { !"{[".utf8.contains($0) } : errors[...]
         return SafeText.shortened(
             shown.split(separator: UInt8(ascii: "\n")).map { SafeText.escaped($0) }.joined(separator: " "), to: 600)

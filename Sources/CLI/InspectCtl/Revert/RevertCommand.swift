@@ -254,7 +254,9 @@ final class RevertCommand {
         }
         if history.isFiltered { print("Keys that you may not read are left out.\n") }
         // With a plan, an earlier revert has chosen the index.
-        if plan == nil, let note = try invocation.moment("to")?.indexNote(at: to, in: history.space) { print(note + "\n") }
+        // The commands that this one prints have two indexes.
+        let isPasted = if case .index = try invocation.moment("until") { true } else { false }
+        if !isPasted, let note = try invocation.moment("to")?.indexNote(at: to, in: history.space) { print(note + "\n") }
         return report
     }
 
