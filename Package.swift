@@ -1,27 +1,16 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// Swift 6.2 accepts a function that mutates an `OutputRawSpan` only with these.
-#if compiler(<6.3)
-    let lifetimes: [SwiftSetting] = [
-        .enableExperimentalFeature("Lifetimes"),
-        .unsafeFlags(["-Xfrontend", "-enable-experimental-lifetime-dependence-inference"]),
-    ]
-#else
-    let lifetimes: [SwiftSetting] = []
-#endif
-
 // This is the one list of allowed imports, so a new dependency is a design decision. `ModuleBoundaryTests` reads it as text, and
 // checks it against the sources and the rules in docs/architecture/overview.md.
 //
 // Release builds keep Swift's run-time checks (exclusivity, overflow, bounds): a trap is better than corrupted state.
 // `ArchitectureTests` verifies that nothing turns them off.
-let settings: [SwiftSetting] =
-    [
-        .enableUpcomingFeature("ExistentialAny"),
-        .treatAllWarnings(as: .error),
-        .define("FAILPOINTS", .when(configuration: .debug)),
-    ] + lifetimes
+let settings: [SwiftSetting] = [
+    .enableUpcomingFeature("ExistentialAny"),
+    .treatAllWarnings(as: .error),
+    .define("FAILPOINTS", .when(configuration: .debug)),
+]
 
 // To add a migration, add its SQL file, its name here, and a line in migrations/Migrations.swift.
 let migrations = ["0001_log_initial", "0002_tree_initial", "0003_history_initial"]
