@@ -253,7 +253,6 @@ final class RevertCommand {
                 "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n")
         }
         if history.isFiltered { print("Keys that you may not read are left out.\n") }
-        // With a plan, an earlier revert has chosen the index.
         // The commands that this one prints have two indexes.
         let isPasted = if case .index = try invocation.moment("until") { true } else { false }
         if !isPasted, let note = try invocation.moment("to")?.indexNote(at: to, in: history.space) { print(note + "\n") }
