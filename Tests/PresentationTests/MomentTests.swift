@@ -21,7 +21,7 @@ struct MomentTests {
 
     @Test(arguments: [
         "", "@", "@-1", "@+1", "-5", "+5", "ago", "10 ago", "-10m ago", "yesterday", "18446744073709551616",
-        "@9223372036854775808",
+        "@9223372036854775808", "2026-11-21 11:22-05", "2026-11-21T11-05:00",
         "999999999999d ago", "9999-01-01T00:00:00Z", "2026-11-21 11:22:33 CET", "\u{1b}[2J",
     ])
     func otherTextIsRejectedWithTheAcceptedForms(text: String) {

@@ -94,6 +94,8 @@ package struct RFC3339: Sendable {
     package static func nanoseconds(parsingWithoutZone text: String) -> Int64? {
         let date = text.prefix("2006-01-02T15".count)
         var clock = Array(text.dropFirst(date.count))
+        // A single dash starts a zone, as in `11:22-05`.
+        guard clock.count(where: { $0 == "-" }) != 1 else { return nil }
         for position in clock.indices where clock[position] == "-" { clock[position] = ":" }
         return nanoseconds(parsing: String(date) + String(clock) + "Z")
     }
