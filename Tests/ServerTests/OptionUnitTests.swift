@@ -7,6 +7,7 @@ struct OptionUnitTests {
     private static let sizes: [(String, Int)] = [
         ("512MiB", 536_870_912), ("512Mi", 536_870_912), ("10G", 10_000_000_000), ("10gb", 10_000_000_000),
         ("1.5 GiB", 1_610_612_736), ("1TiB", 1_099_511_627_776), ("20000000", 20_000_000), ("0x100000B", 0x100_000B),
+        ("20000000.5B", 20_000_001),
     ]
 
     /// Gives the value as a flag, as a variable and in the config file.
@@ -23,7 +24,7 @@ struct OptionUnitTests {
         for result in try launches("history-max-bytes", text) { #expect(result.configuration.history.maxBytes == bytes) }
     }
 
-    @Test(arguments: [("5m", 300_000), ("1d", 86_400_000), ("7000", 7000)])
+    @Test(arguments: [("5m", 300_000), ("1d", 86_400_000), ("7000", 7000), ("500us", 1), ("0s", 0)])
     func timeoutIsConvertedToMilliseconds(text: String, milliseconds: Int) throws {
         var file = ConfigFile()
         try file.merge("idle-timeout: \(text)")
@@ -40,7 +41,7 @@ struct OptionUnitTests {
 
     @Test(arguments: [
         ("memory-budget", "10X"), ("memory-budget", "-1G"), ("memory-budget", "G"), ("memory-budget", "1.5"),
-        ("memory-budget", "18446744073709551615PiB"), ("idle-timeout", "-5s"), ("idle-timeout", "5min"),
+        ("memory-budget", "18446744073709551615PiB"), ("idle-timeout", "-5us"), ("idle-timeout", "5min"),
         ("history-retention", "1w"), ("max-connections", "10k"),
     ])
     func invalidValueIsRejectedWithAValidOne(name: String, value: String) throws {

@@ -2,7 +2,7 @@
 package enum ByteSize {
     package static let syntax = "a size such as 512MiB or 10G, or a number of bytes"
 
-    /// Parses a decimal number with an optional unit, such as `1.5GiB`. A fraction of a byte is dropped.
+    /// Parses a decimal number with an optional unit, such as `1.5GiB`. A fraction of a byte is rounded up.
     ///
     /// - Returns: Nil if the text is invalid or the result overflows.
     package static func bytes(_ text: String) -> UInt64? {
@@ -14,7 +14,9 @@ package enum ByteSize {
         guard !name.isEmpty, let unit = bytesPerUnit[name] ?? bytesPerUnit[name + "b"],
             let count = UInt64(String(decoding: whole, as: UTF8.self))
         else { return nil }
-        let part = fraction.reversed().reduce(Int128(0)) { part, digit in (part + Int128(digit - UInt8(ascii: "0")) * unit) / 10 }
+        let part = fraction.reversed().reduce(Int128(0)) { part, digit in
+            (part + Int128(digit - UInt8(ascii: "0")) * unit + 9) / 10
+        }
         return UInt64(exactly: Int128(count) * unit + part)
     }
 

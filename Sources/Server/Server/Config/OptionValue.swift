@@ -38,13 +38,15 @@ enum OptionValue {
 
     static func unsigned(_ text: String) -> UInt64? { GoLiteral.integer(text, as: UInt64.self).number }
 
-    /// Also converts a value with a unit, if `kind` allows one.
+    /// Also converts a value with a unit, if `kind` allows one. It rounds up, because 0 often means no limit.
     static func unsigned(_ text: String, _ kind: Option.Kind) -> UInt64? {
         // A bare number follows Go, where 010 is octal and 09 is an error.
         if let number = unsigned(text) { return number }
         switch kind {
         case .size where text.last?.isLetter == true: return ByteSize.bytes(text)
-        case .milliseconds: return GoLiteral.duration(text, allowsDays: true).flatMap { UInt64(exactly: $0 / 1_000_000) }
+        case .milliseconds:
+            guard let nanoseconds = GoLiteral.duration(text, allowsDays: true), nanoseconds >= 0 else { return nil }
+            return (UInt64(nanoseconds) + 999_999) / 1_000_000
         default: return nil
         }
     }
