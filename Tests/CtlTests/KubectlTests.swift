@@ -11,4 +11,11 @@ struct KubectlTests {
             #expect(text.hasPrefix("Invalid value") && text.contains("PRIVATE") != isSecret)
         }
     }
+
+    @Test func onlyAFailedConnectionToTheDefaultAddressAsksForKubeconfig() {
+        let unconfigured = "The connection to the server localhost:8080 was refused - did you specify the right host or port?"
+        #expect(Kubectl.errorText(Array(unconfigured.utf8), isSecret: false).contains("set KUBECONFIG"))
+        let invalid = "Invalid value: localhost:8080"
+        #expect(Kubectl.errorText(Array(invalid.utf8), isSecret: false) == invalid)
+    }
 }

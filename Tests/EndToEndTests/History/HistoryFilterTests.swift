@@ -53,4 +53,12 @@ struct HistoryFilterTests {
         let history = try InspectOutput(port: store.server.port, ["history", "/", "--prefix", "--v2"] + flags)
         #expect(try history.changes() == ["set /apple - 1"])
     }
+
+    @Test(arguments: [("history", "--since"), ("diff", "--from")])
+    func startInTheFutureGetsAWarning(command: String, flag: String) throws {
+        let store = try RevertFixture()
+        try store.put(["/a": "1"])
+        #expect(try store.ctl(command, "/a", flag, "2200-01-01T00:00:00Z").contains(flag + " is in the future"))
+        #expect(try !store.ctl(command, "/a", flag, "@1").contains("future"))
+    }
 }

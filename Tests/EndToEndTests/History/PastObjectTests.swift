@@ -154,4 +154,11 @@ struct PastObjectTests {
         try store.put([ordered[0].0: object("Namespace", "shop")])
         #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains("whose owner was deleted"))
     }
+
+    @Test func kubeRevertSuggestsNoRetryAfterAConflict() throws {
+        let store = try RevertFixture()
+        for value in 1...3 { try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)]) }
+        let run = try kube(store, "revert --since @2 --until @3 --yes")
+        #expect(run.termination == .exit(1) && run.text.hasSuffix("see `etclitectl kube history`\n"), "\(run.text)")
+    }
 }

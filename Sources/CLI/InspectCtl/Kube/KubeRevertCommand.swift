@@ -116,8 +116,10 @@ struct KubeRevertCommand {
         try await awaitOutcome()
         say(await restartAdvice())
         guard failures.isEmpty else {
-            let retry = "Once the cause is gone, run: " + reader.revertCommand(for: objects)
-            throw CommandError(v3: (["not all values are back:"] + failures + [retry]).joined(separator: "\n"))
+            // The other failures have their own advice, and the same command would meet them again.
+            let canRetry = run.items.contains { $0.status == .rejected || $0.status == .overwritten }
+            let retry = canRetry ? ["Once the cause is gone, run: " + reader.revertCommand(for: objects)] : []
+            throw CommandError(v3: (["not all values are back:"] + failures + retry).joined(separator: "\n"))
         }
         let limit = reader.isStartRetained ? "" : " as they were at the start of the history, which is later than --since"
         say(["Done: the values of \(run.items.map(\.key).countsText) are back\(limit)."])

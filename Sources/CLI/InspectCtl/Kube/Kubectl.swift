@@ -32,7 +32,7 @@ enum Kubectl {
             return "its UID or its fields are not as in the preview; check that kubectl's context is this cluster"
         }
         // kubectl's address when it has no configuration, as under sudo.
-        if errors.firstRange(of: "localhost:8080".utf8) != nil {
+        if errors.firstRange(of: "connection to the server localhost:8080 ".utf8) != nil {
             return "kubectl reaches no cluster; set KUBECONFIG, under kubeadm to /etc/kubernetes/admin.conf"
         }
         let shown = isSecret ? errors.prefix { !"{[".utf8.contains($0) } : errors[...]
