@@ -51,12 +51,13 @@ extension Moment {
         }
     }
 
-    /// For the preview of a `--to` that resolved to `position`: a line if it is a plain number, and `@` would change its meaning.
-    package func indexNote(at position: HistoryPosition, in space: KeySpace) -> String? {
+    /// For the preview of a flag that resolved to `position`: a line if it is a plain number, and `@` would change its meaning.
+    package func indexNote(at position: HistoryPosition, in space: KeySpace, flag: String = "--to") -> String? {
         let revision = position.revision(of: space)
         guard case .index(let index) = self, index != revision else { return nil }
         let counter = space == .v3 ? "revision" : "v2 index"
-        return "--to \(index) is a log index, and means \(counter) \(revision). For \(counter) \(index), give --to @\(index)."
+        return
+            "\(flag) \(index) is a log index, and means \(counter) \(revision). For \(counter) \(index), give \(flag) @\(index)."
     }
 
     private static func parse(_ text: String, now: Int64) -> Moment? {

@@ -8,7 +8,7 @@ package struct ShortPreview {
     }
 
     /// About one screen.
-    private static let maxListed = 30
+    package static let maxListed = 30
     private static let maxSampled = 3
 
     private var count = 0

@@ -12,6 +12,14 @@ struct EtcdctlDefaultsTests {
             environment: environment.merging(["ETCDCTL_COMMAND_TIMEOUT": "60s"]) { $1 })
     }
 
+    @Test func endpointWithoutAHostIsThisMachine() throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"))
+        let run = try Run(Program.client, ["--endpoints", ":\(server.port)", "--command-timeout", "60s", "put", "k", "v"])
+        #expect(run.text == "OK\n")
+        try server.stop()
+    }
+
     @Test func getFindsWhatPutOrSetWrote() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))

@@ -120,6 +120,20 @@ struct TerminalTests {
         try expectSummary("kube undelete --since @5")
     }
 
+    @Test func conflictsBeyondOneScreenAreCounted() throws {
+        let store = try RevertFixture()
+        for value in 1...3 { try store.put(Dictionary(uniqueKeysWithValues: (0..<100).map { ("/a/\($0)", "\(value)") })) }
+        let text = try Run("script", onTerminal("revert / --to @2 --until @3 --dry-run", store)).text
+        #expect(text.contains("70 to leave alone") && text.ranges(of: "conflict  ").count < 40, "\(text)")
+    }
+
+    @Test func forgetSaysThatAPlainNumberIsAnIndex() throws {
+        let store = try RevertFixture()
+        try store.put(["/k": "1"])
+        let index = try store.index()
+        #expect(try store.ctl("forget", "--before", index, "--yes").contains("give --before @\(index)."))
+    }
+
     @Test func revertSaysNextToItsQuestionThatAPlainNumberIsAnIndex() throws {
         let store = try RevertFixture()
         try store.put(["/k": "1"])

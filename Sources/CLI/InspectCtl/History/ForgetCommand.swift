@@ -59,6 +59,7 @@ struct ForgetCommand {
         let (statuses, problems) = await command.askMembers()
         command.printPreview(position, statuses, compacted: first.status.compactedRevision)
         command.printProblems(problems)
+        if let note = moment.indexNote(at: position, in: history.space, flag: "--before") { invocation.console.line(note) }
         guard invocation.flags.bool("yes") || invocation.console.confirms("Forget? This cannot be undone.") else {
             throw CommandError(lines: "\nNothing was erased. To forget, answer y or add --yes.")
         }

@@ -53,6 +53,8 @@ final class RevertReport {
         switch step.status {
         case .alreadyReverted: break
         case .expired: shortPreview.add("skip as expired", key: step.key, lines: [step.text])
+        case .conflict where self[.conflict] >= ShortPreview.maxListed:
+            shortPreview.add("leave alone as further conflicts", key: step.key, lines: [step.text])
         case .planned where step.laterChange == nil && !step.isLock:
             shortPreview.add(step.action + (step.losesExpiry ? " without a lease or TTL" : ""), key: step.key, lines: [step.text])
         case .planned, .written, .conflict, .tooLarge, .lock: shortPreview.addWarning([step.text])

@@ -170,8 +170,10 @@ extension V3 {
         }
 
         package static func endpoint(_ text: String, scheme: String) throws(CommandError) -> Endpoint {
+            // In Go, an address without a host means this machine.
+            let address = text.hasPrefix(":") ? "127.0.0.1" + text : text
             do throws(HTTPClientError) {
-                return Endpoint(text: text, url: try HTTPURL(parsing: text.contains("://") ? text : scheme + text))
+                return Endpoint(text: text, url: try HTTPURL(parsing: text.contains("://") ? text : scheme + address))
             } catch {
                 throw CommandError(usage: error.description)
             }
