@@ -169,7 +169,8 @@ final class AccidentTests: ObjectHistory {
             plan.compare(with: cluster)
             #expect(plan.items.map(\.verdict) == [verdict, verdict])
         }
-        #expect(plan.caveat(for: plan.items[0], in: cluster, now: 0)?.contains("starts again from the beginning") == true)
+        let pod = try #require(plan[key("pods/n/task")])
+        #expect(plan.caveat(for: pod, in: cluster, now: 0)?.contains("starts again from the beginning") == true)
     }
 
     @Test func protobufPodIsRecognisedAsCollectedAndLosesItsStatus() {
