@@ -88,6 +88,8 @@ struct SlowReaderTests {
         let revision = try fill(server, with: "y")
         let stream = try list("RangeStream", server)
         try #require(try eventually { try stream.hasResponse() })
+        // A WAL counts as pinned after two checkpoints have failed, so both fills must not share one flush.
+        try #require(try eventually { try query("SELECT count(*) FROM revisions", server) == "80\n" })
         try fill(server, with: "z")
         try #require(try eventually { try query("SELECT count(*) FROM revisions", server) == "120\n" })
         #expect(try eventually { try pinnedWALBytes(server) > 0 })
