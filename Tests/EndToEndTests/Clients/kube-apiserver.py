@@ -43,6 +43,9 @@ without = {int(number) for flag in sys.argv[2:] for number in flag.removeprefix(
 # The normal test run uses fewer objects and a shorter load than tools/soak.
 is_soak = os.environ.get('ETCLITE_SOAK') == '1'
 POD_COUNT, KIND_COUNT, LEASED_COUNT, COMPACTION_SECONDS = (10000, 300, 1000, 2) if is_soak else (2000, 60, 300, 1)
+# Each watch has three threads, and one that waits for the interpreter's lock wakes up at this interval. At the default of 5 ms,
+# hundreds of them starve every server on the host.
+sys.setswitchinterval(1)
 
 # The required subset of etcd's messages. They use proto2 field presence, so that a revision of 0 in a comparison is sent, as Go
 # does.
@@ -71,6 +74,7 @@ WatchRequest: create_request 1 WatchCreateRequest, cancel_request 2 WatchCancelR
 WatchResponse: header 1 ResponseHeader, watch_id 2 int64, created 3 bool, canceled 4 bool, compact_revision 5 int64, cancel_reason 6 string, events 11 Event*
 LeaseGrantRequest: TTL 1 int64, ID 2 int64
 LeaseGrantResponse: header 1 ResponseHeader, ID 2 int64, TTL 3 int64, error 4 string
+LeaseKeepAliveRequest: ID 1 int64
 StatusRequest:
 StatusResponse: header 1 ResponseHeader, version 2 string, dbSize 3 int64, dbSizeInUse 9 int64
 DefragmentRequest:
@@ -139,6 +143,7 @@ class Client:
         self.grant_, self.status_ = unary('Lease/LeaseGrant', pb.LeaseGrantResponse), unary('Maintenance/Status', pb.StatusResponse)
         self.defragment_ = unary('Maintenance/Defragment', pb.DefragmentResponse)
         self.stream_ = self.channel.unary_stream('/etcdserverpb.KV/RangeStream', write, pb.RangeStreamResponse.FromString)
+        self.renew_ = self.channel.stream_stream('/etcdserverpb.Lease/LeaseKeepAlive', write)
         self.watch_ = self.channel.stream_stream('/etcdserverpb.Watch/Watch', write, pb.WatchResponse.FromString)
 
     def range(self, **request): return heard(newest, self.range_(pb.RangeRequest(**request), timeout=20))
@@ -413,8 +418,9 @@ def ask():
 def lease():
     client = Client(2)
     number = client.grant_(pb.LeaseGrantRequest(TTL=15), timeout=20).ID
-    # Send the puts concurrently, so that the lease does not expire before the last key is attached.
     for at in range(0, LEASED_COUNT, 100):
+        # The lease must not expire before the last key is attached.
+        list(client.renew_(iter([pb.LeaseKeepAliveRequest(ID=number)]), timeout=20))
         keys = [b'/registry/events/%d' % n for n in range(at, at + 100)]
         calls = [client.txn_.future(pb.TxnRequest(compare=[pb.Compare(result=0, target=2, key=key, mod_revision=0)], success=[
             pb.RequestOp(request_put=pb.PutRequest(key=key, value=b'x', lease=number))]), timeout=20) for key in keys]
