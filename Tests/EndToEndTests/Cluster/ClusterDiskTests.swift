@@ -45,7 +45,7 @@ struct ClusterDiskTests {
             _ = eventually(within: 30) { full.log.components(separatedBy: "no space left on the device: writes").count > 2 }
             expectProgress("with a leader whose disk is full")
             Files.remove(disk.path + "/filler")
-            #expect(try eventually(within: 20) { try full.client().put("/room", "2").isSuccess })
+            #expect(eventually(within: 20) { (try? full.client().put("/room", "2").isSuccess) == true })
         }
         try load.stop()
         // The member usually lags far enough to need a snapshot, which is sent once it reports free space. Until it has caught
