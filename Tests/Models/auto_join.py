@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """Checks the invariants of docs/architecture/auto-join.md with real members. Needs the failpoints of an unoptimized build."""
+import glob
+import os
 import shutil
 import signal
 import sys
 
-from harness import NETWORK, SCRATCH, Member, Rejected, b64, ports, until, utl
+from harness import NETWORK, SCRATCH, Client, Member, Rejected, b64, ports, until, utl
 
 
 class Cluster:
@@ -64,6 +66,216 @@ def expect_waiting(member, reason, after=0):
     assert until(lambda: reason in member.log()[after:], 120, 0.1), member.log()[-2000:]
     assert member.request("GET", "/livez")[0] == 200
     assert "founds a new cluster" not in member.log()[after:]
+
+
+def expect_no_client(members, reason):
+    """The members wait for the founding, and take no write."""
+    for member in members:
+        assert until(lambda: reason in member.log(), 120, 0.1), member.log()[-2000:]
+        assert member.request("GET", "/readyz")[0] == 503
+        try:
+            Client(member.port, 0.5).v3("kv/put", key=b64("early"))
+        except (Rejected, *NETWORK):
+            continue
+        raise AssertionError(f"{member.name} has acknowledged a write")
+
+
+def former_members(member):
+    """The directories that it has set aside. Each must still be a whole member."""
+    directories = glob.glob(member.dir + "/former-members/*")
+    for directory in directories:
+        status, output = utl("verify", directory)
+        assert status == 0, output
+    return directories
+
+
+def unmount(member):
+    """Takes the volume of a member away, and returns a function that puts it back in place of the member's present one."""
+    member.kill()
+    os.rename(member.dir, member.dir + ".unmounted")
+
+    def mount():
+        member.kill()
+        shutil.rmtree(member.dir, ignore_errors=True)
+        os.rename(member.dir + ".unmounted", member.dir)
+
+    return mount
+
+
+def listen_at(member, url):
+    member.command = [word for word in member.command if not word.startswith("--listen-peer-urls")] + [f"--listen-peer-urls={url}"]
+
+
+def list_only(member, *listed):
+    member.command.append("--initial-cluster=" + ",".join(f"{name}={url}" for name, url in listed))
+
+
+def begin_founding(prefix, *flags):
+    """Returns a cluster of three whose last member has died as a learner."""
+    cluster = Cluster(prefix, 3, *flags)
+    for member in cluster.members[:2]:
+        member.start()
+    die_at(cluster.members[2], "auto-join.caught-up")
+    expect_no_client(cluster.members[:2], f"no vote yet for {prefix}2;")
+    return cluster
+
+
+def founding_starts_again_without_the_founder_and_its_volume_may_return():
+    cluster = begin_founding("founder")
+    founder, second, third = cluster.members
+    mount = unmount(founder)
+    founder.start()
+    # The silent member may have been further.
+    expect_waiting(founder, "no answer from founder2")
+    assert not former_members(second)
+    die_at(third, "auto-join.setting-aside")
+    cluster.start()
+    cluster.expect_complete()
+    assert len(former_members(second)) == len(former_members(third)) == 1
+    mount()
+    founder.start()
+    cluster.expect_complete()
+    assert len(former_members(founder)) == 1
+    return cluster
+
+
+def founding_starts_again_without_one_of_two_voters():
+    cluster = begin_founding("voter")
+    founder, second, _ = cluster.members
+    unmount(second)
+    # Its log must be set aside with the rest.
+    founder.kill()
+    founder.command.append(f"--wal-dir={founder.dir}.wal")
+    cluster.start()
+    cluster.expect_complete()
+    assert len(former_members(founder)) == 1
+    return cluster
+
+
+def no_client_is_admitted_while_a_member_could_give_up():
+    cluster = Cluster("confirm", 3)
+    founder, second, third = cluster.members
+    founder.start()
+    second.start()
+    die_at(third, "auto-join.confirmed")
+    expect_no_client([founder, second], "no confirmation yet from confirm2;")
+    unmount(founder)
+    cluster.start()
+    cluster.expect_complete()
+    assert not any(map(former_members, cluster.members))
+    return cluster
+
+
+def operator_ends_a_founding_with_a_shorter_list():
+    cluster = begin_founding("shorter")
+    founder, second, _ = cluster.members
+    founder.stop()
+    list_only(founder, *list(cluster.urls.items())[:2])
+    founder.start()
+    founder.wait_until_serving()
+    second.wait_until_serving()
+    return cluster
+
+
+def operator_ends_a_founding_by_force_but_not_by_dropping_the_flag():
+    cluster = begin_founding("force")
+    founder, second, _ = cluster.members
+    second.kill()
+    founder.stop()
+    founder.command.remove("--auto-join")
+    founder.start()
+    assert founder.process.wait(120) == 1 and "is still being founded" in founder.log()
+    founder.command += ["--auto-join", "--force-new-cluster"]
+    founder.start()
+    founder.wait_until_serving()
+    return cluster
+
+
+def replaced_member_returns_with_its_volume_and_a_removed_one_stays_out():
+    cluster = Cluster("volume", 3)
+    cluster.start()
+    cluster.expect_complete()
+    first, second, third = cluster.members
+    cluster.retired.add(cluster.voters(first)[third.name])
+    mount = unmount(third)
+    third.start()
+    cluster.expect_complete()
+    cluster.retired.add(cluster.voters(first)[third.name])
+    mount()
+    third.start()
+    cluster.expect_complete()
+    assert len(former_members(third)) == 1
+    first.v3("cluster/member/remove", ID=cluster.voters(first)[third.name])
+    for _ in range(2):
+        assert third.process.wait(120) == 0, third.log()[-2000:]
+        third.start()
+    # With fewer voters than listed, the cluster serves as before, also after a restart.
+    for member in first, second:
+        member.kill()
+        member.start()
+    first.wait_until_serving()
+    assert cluster.voters(first).keys() == {first.name, second.name} and len(former_members(third)) == 1
+    return cluster
+
+
+def exchanged_addresses_count_as_silence():
+    cluster = Cluster("address", 3)
+    cluster.start()
+    cluster.expect_complete()
+    first, second, survivor = cluster.members
+    survivor.kill()
+    cluster.lose_volume(first)
+    cluster.lose_volume(second)
+    earlier = len(first.log())
+    listen_at(first, cluster.urls[survivor.name])
+    listen_at(survivor, cluster.urls[first.name])
+    cluster.start()
+    expect_waiting(first, "leads to a member named address0", earlier)
+    return cluster
+
+
+def newcomer_enters_no_other_cluster():
+    cluster = Cluster("production", 1)
+    cluster.start()
+    cluster.expect_complete()
+    url = cluster.urls["production0"]
+    for name, listed, flags, reason in (
+        ("staging0", url, [], "a member named production0"),
+        ("production0", url, ["--initial-cluster-token=staging"], "another --initial-cluster-token"),
+        ("production0", url.replace("127.0.0.1", "localhost"), [], "a member whose peer URL is"),
+    ):
+        urls = {name: listed, "staging1": f"http://127.0.0.1:{next(ports)}"}
+        newcomer = Member("staging1", urls, ["--auto-join", *flags], {})
+        newcomer.start()
+        expect_waiting(newcomer, reason)
+        newcomer.kill()
+    cluster.expect_complete()
+    return cluster
+
+
+def member_that_is_listed_alone_founds_nothing_while_others_call():
+    cluster = Cluster("alone", 1)
+    cluster.start()
+    cluster.expect_complete()
+    cluster.grow(3)
+    cluster.start()
+    cluster.expect_complete()
+    first = cluster.members[0]
+    cluster.lose_volume(first)
+    earlier = len(first.log())
+    # As while DNS still has its former address.
+    listen_at(first, f"http://127.0.0.1:{next(ports)}")
+    first.start()
+    expect_waiting(first, "no other member could call it", earlier)
+    first.kill()
+    listen_at(first, cluster.urls[first.name])
+    first.start()
+    expect_waiting(first, "keeps calling this peer port", earlier)
+    first.kill()
+    list_only(first, *cluster.urls.items())
+    first.start()
+    cluster.expect_complete()
+    return cluster
 
 
 def lost_member_returns_despite_kills_and_the_cluster_grows():
@@ -184,6 +396,15 @@ def restore_of_another_member_than_the_founder_is_not_ignored():
 
 
 for scenario in (
+    founding_starts_again_without_the_founder_and_its_volume_may_return,
+    founding_starts_again_without_one_of_two_voters,
+    no_client_is_admitted_while_a_member_could_give_up,
+    operator_ends_a_founding_with_a_shorter_list,
+    operator_ends_a_founding_by_force_but_not_by_dropping_the_flag,
+    replaced_member_returns_with_its_volume_and_a_removed_one_stays_out,
+    exchanged_addresses_count_as_silence,
+    newcomer_enters_no_other_cluster,
+    member_that_is_listed_alone_founds_nothing_while_others_call,
     lost_member_returns_despite_kills_and_the_cluster_grows,
     leader_may_die_between_the_removal_and_the_addition,
     empty_majority_waits_for_the_last_member,

@@ -22,7 +22,7 @@ package enum EtcliteServer {
             // them.
             Signals.blockForMainThread()
             BackgroundPool.startSpareThread()
-            HealingRestart.restoreProcessName(environment)
+            ProcessRestart.restoreProcessName(environment)
             Allocator.returnLargeBlocks()
             let logError = ProcessLog.open(configuration)
             for notice in notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }

@@ -42,7 +42,10 @@ struct FailpointTests {
     /// Only a newer release reaches this one, in tools/release-tests/upgrade.
     private static let upgradeFailpoints = ["tree.migrated"]
     /// Tests/Models/auto_join.py covers these.
-    private static let joinFailpoints = ["auto-join.removed", "auto-join.admitted", "auto-join.caught-up", "auto-join.restored"]
+    private static let joinFailpoints = [
+        "auto-join.removed", "auto-join.admitted", "auto-join.caught-up", "auto-join.restored", "auto-join.confirmed",
+        "auto-join.setting-aside",
+    ]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]
     private static let replayFailpoints = ["replay.tree-made", "replay.before-rename"]

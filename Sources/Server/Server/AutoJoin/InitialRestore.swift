@@ -36,6 +36,7 @@ enum InitialRestore {
             notices = try member.run(source, with: builder).notices
         }
         for notice in notices { log.warning("\(notice)") }
+        try FoundingStage.provisional.record(in: work)
         try FileOperations.removeTree(directory.member)
         directory.unlock()
         Failpoint.hit("auto-join.restored")

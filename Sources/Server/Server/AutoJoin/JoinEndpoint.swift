@@ -12,7 +12,10 @@ import StorageFiles
 ///
 /// The port's TLS settings authenticate the caller. Confined to the event loop. See docs/architecture/auto-join.md.
 final class JoinEndpoint: HTTPResponder {
+    /// The stage that this member has recorded.
+    var stage: FoundingStage
     private let replica: ReplicaService
+    private let listed: ListedMembers
     private let client: PeerClient
     private let next: any HTTPResponder
     private let log = Logger(label: "auto-join")
@@ -20,18 +23,17 @@ final class JoinEndpoint: HTTPResponder {
 
     private static let maxRequestBytes = 4096
 
-    init(_ replica: ReplicaService, client: PeerClient, next: any HTTPResponder) {
+    init(_ replica: ReplicaService, listed: ListedMembers, stage: FoundingStage, client: PeerClient, next: any HTTPResponder) {
         self.replica = replica
+        self.listed = listed
+        self.stage = stage
         self.client = client
         self.next = next
     }
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         guard request.target == JoinStatus.path else { return next.respond(to: request, on: exchange) }
-        let status = replica.status
-        if request.verb == .get {
-            return exchange.respond(encoding: JoinStatus(cluster: status.clusterID, isLeader: status.isLeader))
-        }
+        if request.verb == .get { return exchange.respond(encoding: ownStatus) }
         guard request.verb == .post, !request.values(of: JoinRequest.field).isEmpty,
             request.body.readableBytes <= Self.maxRequestBytes,
             let join = try? CheckedJSON.decode(JoinRequest.self, from: Array(request.body.readableBytesView)),
@@ -43,7 +45,7 @@ final class JoinEndpoint: HTTPResponder {
         }
         isAdmitting = true
         // Chosen before the call, so that the member of a later attempt cannot be taken for the lost one.
-        let lost = replica.members.first { !Self.addresses($0.peerURLs).isDisjoint(with: Self.addresses(join.peerURLs)) }
+        let lost = replica.members.first { ListedMembers.overlap($0.peerURLs, join.peerURLs) }
         replica.loop.makeFutureWithTask { [client] in
             for url in join.peerURLs {
                 guard try await client.joinStatus(at: url).attempt == join.attempt else {
@@ -59,11 +61,22 @@ final class JoinEndpoint: HTTPResponder {
         }
     }
 
-    fileprivate static func addresses(_ urls: [String]) -> Set<String> { Set(urls.map { CanonicalHost.canonical(url: $0) }) }
+    private var ownStatus: JoinStatus {
+        let status = replica.status
+        let members = replica.members
+        var sender = listed.own
+        sender.peerURLs = Set(sender.peerURLs + members.filter { $0.id == status.memberID }.flatMap(\.peerURLs)).sorted()
+        let unreachable = members.filter { $0.id != status.memberID && !replica.isConnected(to: $0.id) }.flatMap(\.peerURLs)
+        return JoinStatus(
+            sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage, unreachable: unreachable)
+    }
 
     private func obstacle(to join: JoinRequest, replacing lost: MemberRecord?) -> String? {
         let status = replica.status
         guard status.isLeader else { return "it is no longer the leader" }
+        guard join.token == nil || join.token == listed.own.token else {
+            return "it has another --initial-cluster-token; correct that flag, or --initial-cluster"
+        }
         guard join.format >= status.format else { return "the cluster has format \(status.format): \(FormatVersion.advice)" }
         if let namesake = replica.members.first(where: { $0.name == join.name && $0.id != lost?.id }) {
             return "a member with another peer URL has this name; choose another --name, or run: "
@@ -87,7 +100,8 @@ final class JoinEndpoint: HTTPResponder {
             guard case .done(let added?) = result else { return reject(Self.reason(result), on: exchange) }
             isAdmitting = false
             let members = replica.members.map { RunningCluster.Member(id: $0.id, peerURLs: $0.peerURLs, name: $0.name) }
-            exchange.respond(encoding: JoinGrant(cluster: replica.status.clusterID, member: added.id, members: members))
+            exchange.respond(
+                encoding: JoinGrant(cluster: replica.status.clusterID, member: added.id, members: members, stage: stage))
         }
     }
 
@@ -107,10 +121,9 @@ final class JoinEndpoint: HTTPResponder {
 
 extension ReplicaService {
     /// An empty member asks only those of its `--initial-cluster` before it founds a cluster.
-    func warnOfUnlistedMembers(_ configuration: ServerConfiguration) {
-        let initial = (try? configuration.parseInitialCluster().members) ?? []
-        let listed = JoinEndpoint.addresses(initial.flatMap { $0.peerURLs.map(\.text) })
-        let unlisted = members.map(\.peerURLs).filter { listed.isDisjoint(with: JoinEndpoint.addresses($0)) }
+    func warnOfMembers(missingFrom listed: ListedMembers) {
+        let listedURLs = Array(listed.peerURLs.values.joined())
+        let unlisted = members.map(\.peerURLs).filter { !ListedMembers.overlap($0, listedURLs) }
         guard !unlisted.isEmpty else { return }
         let urls = unlisted.joined().joined(separator: ", ")
         Logger(label: "auto-join").warning(

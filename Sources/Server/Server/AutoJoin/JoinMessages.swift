@@ -3,13 +3,27 @@ import GoCompat
 import HTTPTransport
 import NIOCore
 
+/// The flags by which a member is recognized at its peer port.
+struct JoinIdentity: Codable, Equatable, Sendable {
+    let name: String
+    /// `--initial-cluster-token`.
+    let token: String
+    /// All URLs under which the member knows itself.
+    var peerURLs: [String]
+}
+
 /// The response to `GET /etclite/join` on the peer port. See docs/architecture/auto-join.md.
 struct JoinStatus: Codable, Equatable, Sendable {
     static let path = "/etclite/join"
 
+    /// Nil from a member of 1.1.
+    var sender: JoinIdentity?
     /// Nil while the data directory is empty.
     var cluster: UInt64?
     var isLeader = false
+    /// Of a member with data, unless it runs 1.1: its stage, and the peer URLs of the members to which it has no connection.
+    var stage: FoundingStage?
+    var unreachable: [String]?
     /// Of an empty member: its `--initial-cluster`, and the number of its request for admission, if one is in progress.
     var initialCluster: [String] = []
     var attempt: UInt64?
@@ -23,6 +37,8 @@ struct JoinRequest: Codable, Sendable {
     static let field = "Sec-Etclite-Join"
 
     let name: String
+    /// `--initial-cluster-token`; nil from a member of 1.1.
+    let token: String?
     let peerURLs: [String]
     let attempt: UInt64
     /// The latest `FormatVersion` that the newcomer supports.
@@ -34,6 +50,8 @@ struct JoinGrant: Codable, Sendable {
     let cluster: UInt64
     let member: UInt64
     let members: [RunningCluster.Member]
+    /// The leader's stage, in which the new member begins; nil from a leader of 1.1, whose cluster is established.
+    let stage: FoundingStage?
 }
 
 extension PeerClient {

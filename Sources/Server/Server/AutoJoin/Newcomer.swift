@@ -1,42 +1,37 @@
-import Discovery
 import HTTPTransport
+import Logging
 import Members
 import NIOConcurrencyHelpers
 import StorageFiles
 
 /// The part of `--auto-join` in a member whose data directory is empty. See docs/architecture/auto-join.md.
 struct Newcomer: Sendable {
-    /// The response of one of the other members.
-    struct Answer: Sendable {
-        let name: String
-        var url = ""
-        var status: JoinStatus?
-        /// The error, if there is no status.
-        var failure = ""
-    }
-
     enum Decision: Equatable {
         case found
         case ask(leaderURL: String)
         case wait(reason: String)
     }
 
-    let name: String
-    /// The peer URLs of all members of `--initial-cluster`, by name.
-    let members: [String: [String]]
+    let listed: ListedMembers
     /// As advertised.
     let peerURLs: [String]
     let mayFound: Bool
     /// `--initial-restore`; empty for none.
     let restorePath: String
+    /// The time without a call, on a port that the others can reach, that shows that no member counts on this one.
+    let listeningTime: Duration
+    let calls = PeerCalls()
     private let attempt = NIOLockedValueBox<UInt64?>(nil)
 
-    private static let pauseMilliseconds = 250
-    private static let roundsBetweenReports = 60
+    /// Twice the time for which the DNS of Kubernetes caches an answer. On some networks a host never reaches its own address.
+    private static let maxAddressDelay = Duration.seconds(Failpoint.limit("ETCLITE_OWN_ADDRESS_SECONDS", otherwise: 60))
+
+    private var name: String { listed.own.name }
 
     var status: JoinStatus {
-        let list = members.flatMap { name, urls in urls.map { "\(name)=\($0)" } }
-        return JoinStatus(initialCluster: list.sorted(), attempt: attempt.withLockedValue { $0 }, restores: !restorePath.isEmpty)
+        JoinStatus(
+            sender: listed.own, initialCluster: listed.items, attempt: attempt.withLockedValue { $0 },
+            restores: !restorePath.isEmpty)
     }
 
     /// The handler of the peer port until the replica exists.
@@ -52,42 +47,44 @@ struct Newcomer: Sendable {
     /// Blocks until a cluster has admitted this member, or it may found one.
     ///
     /// - Throws: `CancellationError`.
-    func waitForCluster(using client: PeerClient, log: (String) -> Void) throws -> BootstrapCluster {
-        var reported = ""
-        var round = 0
+    func waitForCluster(using client: PeerClient) throws -> BootstrapCluster {
+        var log = WaitLog("this member is empty, and waits")
+        let start = ContinuousClock.now
+        var listeningSince = start + Self.maxAddressDelay
         while true {
-            let reason: String
-            switch decide(try client.wait { await askOthers(using: client) }) {
-            case .found where !restorePath.isEmpty && !FileOperations.exists(restorePath):
-                reason = "\(restorePath) does not exist yet; copy the backup beside it, and then rename it"
+            let (answers, echo) = try client.wait {
+                async let echo = listed.ask(name, using: client)
+                return await (listed.askOthers(using: client), echo)
+            }
+            if echo.status != nil { listeningSince = min(listeningSince, .now) }
+            switch decide(answers) {
             case .found:
-                log("all members of --initial-cluster are empty, so this one founds a new cluster")
-                let own = BootstrapCluster.Member(id: .random(in: 1 ... .max), name: name, peerURLs: peerURLs)
-                return BootstrapCluster(clusterID: .random(in: 1 ... .max), localID: own.id, members: [own])
+                guard let obstacle = obstacleToFounding(echo: echo, listeningSince: listeningSince) else { return found() }
+                log.report(obstacle)
             case .ask(let url):
                 do { return try join(through: url, using: client) } catch let error where !(error is CancellationError) {
-                    reason = "the leader at \(url) has not admitted it: \(error)"
+                    log.report("the leader at \(url) has not admitted it: \(error)")
                 }
-            case .wait(let text): reason = text
+            case .wait(let reason): log.report(reason)
             }
-            if reason != reported || round % Self.roundsBetweenReports == 0 { log("this member is empty, and waits: \(reason)") }
-            reported = reason
-            round += 1
-            try client.pause(milliseconds: Self.pauseMilliseconds)
+            try client.wait { try await Task.sleep(for: WaitLog.pause) }
         }
     }
 
     /// - Parameter answers: One for each other member.
-    func decide(_ answers: [Answer]) -> Decision {
-        precondition(answers.count == members.count - 1, "auto-join: every other member is asked")
+    func decide(_ answers: [ListedMembers.Answer]) -> Decision {
+        precondition(answers.count == listed.peerURLs.count - 1, "auto-join: every other member is asked")
         let holders = answers.filter { $0.status?.cluster != nil }
         let names = holders.map(\.name).joined(separator: ", ")
         guard Set(holders.map(\.status?.cluster)).count <= 1 else {
             return .wait(reason: "\(names) are not of one cluster; correct --initial-cluster, or stop those that do not belong")
         }
         if let leader = holders.first(where: { $0.status?.isLeader == true }) { return .ask(leaderURL: leader.url) }
-        let silent = answers.filter { $0.status == nil }.map { "\($0.name) (\($0.failure))" }.joined(separator: ", ")
+        let silent = answers.silentMembers
         let advice = "If a majority has lost its data, see docs/runbooks/lost-quorum.md"
+        if silent.isEmpty, !holders.isEmpty, holders.allSatisfy({ $0.status?.stage == .provisional }) {
+            return .wait(reason: "the founding of \(names) has no leader; it starts again if it has lost its quorum")
+        }
         guard holders.isEmpty else {
             let missing = silent.isEmpty ? "" : "; no answer from \(silent)"
             return .wait(
@@ -105,7 +102,7 @@ struct Newcomer: Sendable {
             return .wait(
                 reason: "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
         }
-        let founder = members.keys.min() ?? name
+        let founder = listed.peerURLs.keys.min() ?? name
         guard founder == name else {
             return .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")
         }
@@ -115,20 +112,37 @@ struct Newcomer: Sendable {
         return .found
     }
 
-    private func askOthers(using client: PeerClient) async -> [Answer] {
-        await PeerClient.responses(of: members.keys.filter { $0 != name }) { other in
-            var answer = Answer(name: other)
-            for url in members[other, default: []] where answer.status == nil {
-                answer.url = url
-                do { answer.status = try await client.joinStatus(at: url) } catch { answer.failure = "\(error)" }
-            }
-            return answer
-        }.sorted { $0.name < $1.name }
+    /// The reason to wait although all listed members are empty.
+    ///
+    /// - Parameters:
+    ///   - echo: The answer at this member's own peer URL.
+    ///   - listeningSince: The time from which calls for this member reach it; in the future while they do not.
+    private func obstacleToFounding(echo: ListedMembers.Answer, listeningSince: ContinuousClock.Instant) -> String? {
+        if echo.status?.cluster != nil { return "a member with data answers at \(echo.url); stop one of the two" }
+        if let call = calls.latest, call.time.duration(to: .now) < listeningTime {
+            return "a member with data, at \(call.host), keeps calling this peer port. Add all members of its cluster to "
+                + "--initial-cluster. If that cluster is another one, or is to be given up, stop that member"
+        }
+        if listeningSince > .now {
+            return "no other member could call it at \(echo.url) (\(echo.failure)); if that lasts, check --initial-cluster"
+        }
+        if listeningSince.duration(to: .now) < listeningTime { return "it listens for calls from members that are not listed" }
+        guard restorePath.isEmpty || FileOperations.exists(restorePath) else {
+            return "\(restorePath) does not exist yet; copy the backup beside it, and then rename it"
+        }
+        return nil
+    }
+
+    private func found() -> BootstrapCluster {
+        Logger(label: "auto-join").notice("all members of --initial-cluster are empty, so this one founds a new cluster")
+        let own = BootstrapCluster.Member(id: .random(in: 1 ... .max), name: name, peerURLs: peerURLs)
+        return BootstrapCluster(clusterID: .random(in: 1 ... .max), localID: own.id, members: [own], stage: .provisional)
     }
 
     private func join(through url: String, using client: PeerClient) throws -> BootstrapCluster {
         let request = JoinRequest(
-            name: name, peerURLs: peerURLs, attempt: .random(in: .min ... .max), format: FormatVersion.latest)
+            name: name, token: listed.own.token, peerURLs: peerURLs, attempt: .random(in: .min ... .max),
+            format: FormatVersion.latest)
         // After a success it stays set, so that this member no longer counts as empty.
         attempt.withLockedValue { $0 = request.attempt }
         do {
@@ -136,7 +150,9 @@ struct Newcomer: Sendable {
             let members = grant.members.sorted { $0.id < $1.id }.map {
                 BootstrapCluster.Member(id: $0.id, name: $0.id == grant.member ? name : $0.name ?? "", peerURLs: $0.peerURLs)
             }
-            return BootstrapCluster(clusterID: grant.cluster, localID: grant.member, members: members, isJoining: true)
+            return BootstrapCluster(
+                clusterID: grant.cluster, localID: grant.member, members: members, isJoining: true,
+                stage: grant.stage ?? .established)
         } catch {
             attempt.withLockedValue { $0 = nil }
             throw error
@@ -146,11 +162,12 @@ struct Newcomer: Sendable {
 
 extension Newcomer {
     init(_ configuration: ServerConfiguration) throws(StartupError) {
-        let cluster = try configuration.parseInitialCluster()
-        try configuration.verify(cluster, .live)
+        try configuration.verify(configuration.parseInitialCluster(), .live)
+        // A member that is refused calls again within a second, and one that has got no answer within two.
+        let listeningTime = Duration.milliseconds(max(1000, configuration.electionMilliseconds)) * 2.5
         self.init(
-            name: configuration.name, members: Dictionary(cluster.members.map { ($0.name, $0.peerURLs.map(\.text)) }) { $0 + $1 },
-            peerURLs: configuration.initialAdvertisePeerURLs.map(\.text), mayFound: configuration.initialClusterState == .new,
-            restorePath: configuration.initialRestore)
+            listed: ListedMembers(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            mayFound: configuration.initialClusterState == .new, restorePath: configuration.initialRestore,
+            listeningTime: listeningTime)
     }
 }

@@ -15,6 +15,8 @@ package struct BootstrapCluster: Equatable, Sendable {
     package let members: [Member]
     /// Whether `members` belong to a running cluster to which this member was added.
     package var isJoining = false
+    /// Only `--auto-join` begins in another stage.
+    var stage = FoundingStage.established
 }
 
 extension ServerConfiguration {

@@ -12,7 +12,9 @@ struct DataDirectorySurvey {
     /// - Throws: `.fatal` if this version cannot use the directory.
     init(_ directory: String, importsEtcd: Bool, hostEnvironment: HostEnvironment) throws(StartupError) {
         let names = try Self.names(in: directory, hostEnvironment)
-        let unexpected = names.filter { !["member", "proxy", "fixtures", "etcd-original", "member.import"].contains($0) }.sorted()
+        let unexpected = names.filter {
+            !["member", "proxy", "fixtures", "etcd-original", "member.import", "former-members"].contains($0)
+        }.sorted()
         // Access by group or others may be deliberate, so the mode is not changed.
         for path in [directory, directory + "/member"] {
             guard let mode = hostEnvironment.mode(path), mode & 0o077 != 0 else { continue }

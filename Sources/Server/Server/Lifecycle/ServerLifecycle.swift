@@ -54,7 +54,13 @@ final class ServerLifecycle: @unchecked Sendable {
     private var discovered: DiscoveredCluster?
     private(set) var certificates: Certificates?
     private var jwtProvider: JWTProvider?
+    private let process: ProcessRestart
     private let restart: HealingRestart
+    /// Nil without `--auto-join`. Accessed on the event loop.
+    private var joinEndpoint: JoinEndpoint?
+    /// The two conditions for admitting clients. Accessed on the event loop.
+    private var isPublished = false
+    private var isEstablished = false
     private let scrubber: Scrubber
     /// Runs from the start of a healing until the member is ready. Accessed on the event loop.
     private var healingReports: RepeatedTask?
@@ -67,7 +73,8 @@ final class ServerLifecycle: @unchecked Sendable {
         loop.execute { WorkerThread.reportStackOverflows() }
         loop.execute { [loopTurns] in loopTurns.measureCurrentLoop(as: "replica") }
         directory = DataDirectory(path: configuration.dataDirectory)
-        restart = HealingRestart(configuration, arguments: arguments, environment: environment)
+        process = ProcessRestart(arguments: arguments, environment: environment)
+        restart = HealingRestart(configuration, process: process, environment: environment)
         scrubber = Scrubber(directory, interval: configuration.scrubIntervalNanoseconds) {
             Logger(label: "storage").error("\($0)")
         }
@@ -76,11 +83,17 @@ final class ServerLifecycle: @unchecked Sendable {
     private func notifySystemd(_ text: String) { SystemNotification.send(text, socketPath: environment["NOTIFY_SOCKET"]) }
 
     /// Returns once the ports are bound and the data directory is open. Clients are served only after the member is published.
+    ///
+    /// With `--auto-join`, it also waits until the cluster is established.
     func start() {
         lifecycleLog.starting(isInitialised: directory.isInitialised)
         if configuration.locksMemory { MemoryLock.lock() }
         do {
             try directory.requireSupportedFormat()
+            if configuration.joinsAutomatically, let member = environment[ProcessRestart.setAsideVariable] {
+                let path = try directory.setAside(as: member)
+                Logger(label: "auto-join").warning("moved the files of member \(member) to \(path); remove that when convenient")
+            }
             jwtProvider = try configuration.tokens.makeProvider()
             let certificates = try Certificates(configuration)
             self.certificates = certificates
@@ -305,7 +318,9 @@ final class ServerLifecycle: @unchecked Sendable {
             let members = bootstrap.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
             if bootstrap.isJoining { settings.joinPeers = members } else { settings.initialMembers = members }
             try EtcdMarker.create(in: directory.member)
+            try bootstrap.stage.record(in: directory)
         }
+        let stage = try resolveFoundingStage(isNew: !isMember)
         CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
         let log = ReplicaLog()
         func open() throws(StorageError) -> ReplicaService {
@@ -318,8 +333,8 @@ final class ServerLifecycle: @unchecked Sendable {
                     onStart: {
                         self.replica = $0
                         self.lifecycleLog.opened(member: $0.status.memberID)
-                    }, onRemoved: { self.exitAfterRemoval() },
-                    onPublished: { self.serve(clients) })
+                    }, onRemoved: { self.handleRemoval() },
+                    onPublished: { self.handlePublished(clients) })
             }
         }
         func openRepairingLog() throws(StorageError) -> ReplicaService {
@@ -338,11 +353,19 @@ final class ServerLifecycle: @unchecked Sendable {
             let peers = PeerHandler(configuration: self.api) { PeerPortInfo(service.status, members: service.members) }
             peers.snapshots = HealingSnapshotEndpoint(service)
             let handler: any HTTPResponder = importVote.map { $0.makeHandler(next: peers) } ?? peers
-            let admits = self.configuration.joinsAutomatically
-            self.peerGate.open(admits ? JoinEndpoint(service, client: self.peerClient, next: handler) : handler)
+            if self.configuration.joinsAutomatically {
+                self.joinEndpoint = JoinEndpoint(
+                    service, listed: self.listed, stage: stage, client: self.peerClient, next: handler)
+            }
+            self.peerGate.open(self.joinEndpoint ?? handler)
             try clients.attach(service)
         }.wait()
         do { try EtcdMarker.create(in: directory.member) } catch { embed.warning("\(error); the next start tries again") }
+        if stage != .established { try completeFounding(service) }
+        loop.execute {
+            self.isEstablished = true
+            self.serveIfReady(clients)
+        }
     }
 
     private func beginHealing(_ clients: ClientLoops) {
@@ -360,8 +383,11 @@ final class ServerLifecycle: @unchecked Sendable {
         let client = peerClient
         if configuration.joinsAutomatically {
             let newcomer = try Newcomer(configuration)
-            try loop.submit { self.peerGate.open(newcomer.makeHandler()) }.wait()
-            let cluster = try newcomer.waitForCluster(using: client) { Logger(label: "auto-join").notice("\($0)") }
+            try loop.submit {
+                self.peerGate.open(newcomer.makeHandler())
+                self.peerListener?.secondaryProtocol = newcomer.calls.secondaryProtocol
+            }.wait()
+            let cluster = try newcomer.waitForCluster(using: client)
             Failpoint.hit("auto-join.admitted")
             return cluster
         }
@@ -387,31 +413,89 @@ final class ServerLifecycle: @unchecked Sendable {
         return bootstrap
     }
 
-    /// Exits after the cluster has removed this member. The status is 0, so that a supervisor does not restart it.
-    private func exitAfterRemoval() {
-        restart.beginShutdown()
-        Logger(label: "etcdserver").error("\(NextStep.moveAside(directory).appended(to: "this member stops"))")
-        notifySystemd("STOPPING=1")
-        peerListener?.drain()
-        clients?.onEach { part in for listener in part.listeners { listener.drain() } }
-        let end: @Sendable () -> Void = { [self] in
-            // This member may have served the request to remove it.
-            (clients?.flush() ?? loop.makeSucceededVoidFuture()).whenComplete { _ in
-                ProcessLog.flush()
-                _exit(0)
-            }
+    // MARK: Founding and removal
+
+    private var listed: ListedMembers { ListedMembers(configuration) }
+
+    /// Returns the stage in which the member starts. `--force-new-cluster` ends a founding.
+    private func resolveFoundingStage(isNew: Bool) throws -> FoundingStage {
+        if !isNew, configuration.forceNewCluster, !MarkerFile.forced.exists(in: directory) {
+            try FoundingStage.established.record(in: directory)
         }
-        guard let replica else { return end() }
-        replica.stop(end)
+        let stage = FoundingStage(of: directory)
+        guard stage == .established || configuration.joinsAutomatically && listed.peerURLs[configuration.name] != nil else {
+            throw StartupError.fatal(
+                "the cluster of \(directory.path) is still being founded. Start with --auto-join and an --initial-cluster that "
+                    + "names all members, or with --force-new-cluster to make it a cluster of this member alone")
+        }
+        return stage
     }
 
-    /// Starts serving clients. Called on the event loop once the member is published.
-    private func serve(_ clients: ClientLoops) {
-        guard let replica else { preconditionFailure("the member was published before its replica started") }
-        if configuration.joinsAutomatically {
-            replica.warnOfUnlistedMembers(configuration)
-            replica.promoteSelf()
+    /// Blocks until the cluster is established. If the member gives it up, the process restarts.
+    private func completeFounding(_ service: ReplicaService) throws {
+        let founding = Founding(listed: listed, giveUpDelay: .milliseconds(configuration.requestTimeoutMilliseconds))
+        let reason = try founding.run(service, in: directory, using: peerClient) { stage in
+            try loop.submit { self.joinEndpoint?.stage = stage }.wait()
         }
+        guard let reason else { return }
+        let member = try loop.submit { service.status.memberID }.wait()
+        let obstacle = restartAsNewcomer(formerly: member, because: "the cluster has admitted no client, and \(reason)")
+        throw StartupError.fatal("this member cannot start again by itself: \(obstacle); restart it")
+    }
+
+    /// - Returns: Only if there is no restart, with the reason.
+    private func restartAsNewcomer(formerly member: UInt64, because reason: String) -> String {
+        Logger(label: "auto-join").warning("\(reason); this member sets its files aside, and starts again as an empty one")
+        return process.execute(setting: ProcessRestart.setAsideVariable, to: MemberIdentity.text(member))
+    }
+
+    /// Stops after the cluster has removed this member, which may then return with `--auto-join`. Called on the event loop.
+    private func handleRemoval() {
+        guard let replica else { preconditionFailure("the member was removed before its replica started") }
+        let status = replica.status
+        peerListener?.drain()
+        clients?.onEach { part in for listener in part.listeners { listener.drain() } }
+        replica.stop { [self] in
+            loop.makeFutureWithTask { [self] in
+                // This member may have served the request to remove it.
+                try? await clients?.flush().get()
+                guard configuration.joinsAutomatically else { return false }
+                return try await RemovedMember(listed: listed, cluster: status.clusterID).mayReturn(using: peerClient)
+            }.whenComplete { [self] result in
+                if case .success(true) = result {
+                    let reason = "an empty member has replaced this one, and is gone"
+                    let obstacle = restartAsNewcomer(formerly: status.memberID, because: reason)
+                    ServerLifecycle.die("this member cannot start again by itself: \(obstacle); restart it")
+                }
+                exitAfterRemoval()
+            }
+        }
+    }
+
+    /// The status is 0, so that a supervisor does not restart the member.
+    private func exitAfterRemoval() -> Never {
+        Logger(label: "etcdserver").error("\(NextStep.moveAside(directory).appended(to: "this member stops"))")
+        notifySystemd("STOPPING=1")
+        ProcessLog.flush()
+        _exit(0)
+    }
+
+    // MARK: Admitting clients
+
+    /// Called on the event loop.
+    private func handlePublished(_ clients: ClientLoops) {
+        if configuration.joinsAutomatically {
+            replica?.warnOfMembers(missingFrom: listed)
+            replica?.promoteSelf()
+        }
+        isPublished = true
+        serveIfReady(clients)
+    }
+
+    /// Starts serving clients once the member is published and its cluster is established. Called on the event loop.
+    private func serveIfReady(_ clients: ClientLoops) {
+        guard isPublished, isEstablished else { return }
+        guard let replica else { preconditionFailure("the member was published before its replica started") }
         do throws(StorageError) {
             try clients.startServing(replica).whenComplete { [self] _ in
                 healingReports?.cancel()
@@ -468,7 +552,7 @@ final class ServerLifecycle: @unchecked Sendable {
     // MARK: Shutdown
 
     func stop(because signal: Int32) {
-        restart.beginShutdown()
+        process.beginShutdown()
         lifecycleLog.closing(signal: signal == SIGINT ? "interrupt" : signal == SIGHUP ? "hangup" : "terminated")
         notifySystemd("STOPPING=1")
         let stopped = loop.makePromise(of: Void.self)

@@ -7,6 +7,7 @@ import SQLite
 ///     <data-dir>/                 mode 0700 if created here; an existing mode is kept, as it may grant read access
 ///     ├── member.partial/         an offline command's work directory, until `member` is complete (`DirectoryBuilder`)
 ///     ├── etcd-original/          etcd's files from before --import-etcd, which also adds member/import
+///     ├── former-members/ID/      the `member` of an earlier identity, which --auto-join has set aside
 ///     └── member/
 ///         ├── lock                held while a server runs; contains the pid
 ///         ├── log.db  (-wal)      the Raft log: identity, hard state, entries, compaction point
@@ -20,6 +21,7 @@ import SQLite
 ///         ├── needs-healing/      present while tree.db must not be served; becomes damaged/ (`CorruptionMarker`)
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
+///         ├── founding            with `provisional`, the stage of a cluster that --auto-join is founding
 ///         ├── lost-pages          tree.db has pages that nothing refers to (`MarkerFile.lostPages`)
 ///         ├── recording           the directory belongs to a recorder (`MarkerFile.recording`)
 ///         ├── forgotten           the last `Forgetting` that this member has carried out
@@ -119,7 +121,7 @@ package final class DataDirectory {
         try FileOperations.makeDirectories(transfer)
         for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
         return FileOperations.names(in: path).filter {
-            !["member", "proxy", "fixtures", "lost+found", "etcd-original"].contains($0)
+            !["member", "proxy", "fixtures", "lost+found", "etcd-original", "former-members"].contains($0)
         }
     }
 
@@ -176,6 +178,27 @@ package final class DataDirectory {
         FileOperations.copyPermissions(from: stateDatabase, to: lockFile)
         defer { unlock(isClean: !endedUncleanly) }
         placement = try LogPlacement(self, in: walDirectory)
+    }
+
+    /// Leaves the directory without a member, in one rename, and deletes nothing.
+    ///
+    /// - Parameter name: The ID of the member.
+    /// - Returns: The data directory that now has the files, with the log even if that was in a WAL directory.
+    package func setAside(as name: String) throws(StorageError) -> String {
+        try lock()
+        defer { unlock() }
+        placement = try LogPlacement(self, in: nil)
+        var former = DataDirectory(path: path + "/former-members/" + name)
+        // A copy of one volume can return several times.
+        for number in 2... {
+            guard FileOperations.exists(former.member) else { break }
+            former = DataDirectory(path: path + "/former-members/\(name).\(number)")
+        }
+        try FileOperations.makeDurableDirectory(former.path)
+        Failpoint.hit("auto-join.setting-aside")
+        try FileOperations.renameWithoutReplacing(member, to: former.member)
+        try FileOperations.synchronize(path)
+        return former.path
     }
 
     /// Takes the lock that keeps a server out.

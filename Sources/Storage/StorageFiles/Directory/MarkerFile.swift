@@ -5,6 +5,10 @@ package enum MarkerFile: String, CaseIterable {
     /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were added
     /// since, at every start.
     case forced
+    /// `--auto-join` is still founding the cluster, so this member admits no client.
+    case founding
+    /// Beside `founding`: this member may still give up the cluster.
+    case provisional
     /// The running member has found corruption in the log, of which start-up reads only parts.
     case logCorrupt = "log-corrupt"
     /// The store has reached the quota that the disks set, so this member may clear the NOSPACE alarm when there is space again.
@@ -34,6 +38,8 @@ package enum MarkerFile: String, CaseIterable {
 
     /// Marks a copy that keeps the member's identity like its source. The copy has a new log.
     package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
-        for marker in [diverged, forced, noSpace, recording] where marker.exists(in: source) { try marker.create(in: copy) }
+        for marker in [diverged, forced, provisional, founding, noSpace, recording] where marker.exists(in: source) {
+            try marker.create(in: copy)
+        }
     }
 }

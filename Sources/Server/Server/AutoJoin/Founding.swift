@@ -1,0 +1,108 @@
+import Logging
+import NIOCore
+import ReplicaRuntime
+import StorageFiles
+
+/// The part of `--auto-join` in a member whose cluster is not established yet. See docs/architecture/auto-join.md#founding.
+struct Founding: Sendable {
+    /// The member's own state, as it enters a decision.
+    struct LocalState: Sendable {
+        var cluster: UInt64
+        var stage: FoundingStage
+        var isLeader: Bool
+        /// The names of the voters, as far as the member has applied its log.
+        var voters: [String]
+    }
+
+    enum Decision: Equatable {
+        case advance(to: FoundingStage)
+        case giveUp(reason: String)
+        case wait(reason: String)
+    }
+
+    let listed: ListedMembers
+    /// The time for which the reason to give up must hold. An election in progress looks like a lost quorum.
+    let giveUpDelay: Duration
+
+    /// Blocks the main thread until the cluster is established, or the member gives it up.
+    ///
+    /// - Parameter onAdvance: Called with each new stage, once it is durable.
+    /// - Returns: The reason to give up; nil if the cluster is established.
+    /// - Throws: `CancellationError`, or a `StorageError` if a stage cannot be recorded.
+    func run(
+        _ replica: ReplicaService, in directory: DataDirectory, using client: PeerClient,
+        onAdvance: (FoundingStage) throws -> Void
+    ) throws -> String? {
+        var stage = FoundingStage(of: directory)
+        var log = WaitLog("the cluster is being founded, and admits no client yet")
+        var givingUpSince: ContinuousClock.Instant?
+        while stage != .established {
+            let answers = try client.wait { await listed.askOthers(using: client) }
+            let local = try client.wait { [stage] in try await replica.loop.submit { LocalState(replica, stage: stage) }.get() }
+            switch decide(local, answers) {
+            case .advance(let next):
+                try next.record(in: directory)
+                if next == .confirmed { Failpoint.hit("auto-join.confirmed") }
+                try onAdvance(next)
+                stage = next
+                continue
+            case .giveUp(let reason):
+                precondition(stage == .provisional, "auto-join: only a provisional member gives up its cluster")
+                let since = givingUpSince ?? .now
+                if since.duration(to: .now) >= giveUpDelay { return reason }
+                givingUpSince = since
+                log.report(reason)
+            case .wait(let reason):
+                givingUpSince = nil
+                log.report(reason)
+            }
+            try client.wait { try await Task.sleep(for: WaitLog.pause) }
+        }
+        return nil
+    }
+
+    /// - Parameter answers: One for each other listed member.
+    func decide(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> Decision {
+        let fellows = answers.filter { $0.status?.cluster == local.cluster }
+        if let furthest = fellows.compactMap(\.status?.stage).max(), furthest > local.stage { return .advance(to: furthest) }
+        if local.stage == .provisional, let reason = reasonToGiveUp(local, answers) { return .giveUp(reason: reason) }
+        let nonVoters = listed.peerURLs.keys.filter { !local.voters.contains($0) }.sorted()
+        guard nonVoters.isEmpty else { return .wait(reason: "no vote yet for \(Self.advice(about: nonVoters, answers))") }
+        if local.stage == .provisional { return .advance(to: .confirmed) }
+        // A member of 1.1 reports no stage, and never gives up.
+        let undecided = answers.filter { $0.status?.cluster != local.cluster || $0.status?.stage == .provisional }.map(\.name)
+        guard undecided.isEmpty else {
+            return .wait(reason: "no confirmation yet from \(Self.advice(about: undecided, answers))")
+        }
+        return .advance(to: .established)
+    }
+
+    private func reasonToGiveUp(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> String? {
+        let fellows = answers.filter { $0.status?.cluster == local.cluster }
+        let rival = answers.first { answer in
+            guard let status = answer.status, let cluster = status.cluster, let stage = status.stage else { return false }
+            return cluster != local.cluster && (stage != .provisional || status.isLeader && cluster > local.cluster)
+        }
+        if let rival { return "\(rival.name) has another cluster, which goes on" }
+        let isEmptyOrProvisional = { (status: JoinStatus) in status.cluster == nil || status.stage == .provisional }
+        guard answers.allSatisfy({ $0.status.map(isEmptyOrProvisional) == true }) else { return nil }
+        guard !local.isLeader, !fellows.contains(where: { $0.status?.isLeader == true }) else { return nil }
+        let missing = answers.filter { $0.status?.cluster != local.cluster }.map(\.name)
+        return missing.isEmpty ? nil : "it has no leader without \(missing.joined(separator: ", "))"
+    }
+
+    private static func advice(about names: [String], _ answers: [ListedMembers.Answer]) -> String {
+        let silent = answers.silentMembers
+        let next = silent.isEmpty ? "if that lasts, see their logs" : "no answer from \(silent); start all members"
+        return "\(names.joined(separator: ", ")); \(next)"
+    }
+}
+
+extension Founding.LocalState {
+    /// Called on the replica's loop.
+    fileprivate init(_ replica: ReplicaService, stage: FoundingStage) {
+        let status = replica.status
+        let voters = replica.members.filter { !$0.isLearner }.map(\.name)
+        self.init(cluster: status.clusterID, stage: stage, isLeader: status.isLeader, voters: voters)
+    }
+}

@@ -1,0 +1,31 @@
+/// The part of `--auto-join` in a member that its cluster has removed. See docs/architecture/auto-join.md#a-volume-that-returns.
+struct RemovedMember: Sendable {
+    enum Decision: Equatable {
+        /// An empty process has taken this member's place, and is gone again.
+        case replaceSuccessor
+        case stayOut
+        case wait
+    }
+
+    let listed: ListedMembers
+    let cluster: UInt64
+
+    /// Asks the listed members until it is clear whether this member may join again.
+    func mayReturn(using client: PeerClient) async throws -> Bool {
+        var log = WaitLog("this member was replaced, and waits")
+        while true {
+            let decision = decide(await listed.askOthers(using: client))
+            guard decision == .wait else { return decision == .replaceSuccessor }
+            log.report("the cluster has no quorum, or its leader cannot be asked; start the other members")
+            try await Task.sleep(for: WaitLog.pause)
+        }
+    }
+
+    func decide(_ answers: [ListedMembers.Answer]) -> Decision {
+        let fellows = answers.compactMap(\.status).filter { $0.cluster == cluster }
+        let listsSuccessor = { (status: JoinStatus) in ListedMembers.overlap(status.unreachable ?? [], listed.own.peerURLs) }
+        if let leader = fellows.first(where: \.isLeader) { return listsSuccessor(leader) ? .replaceSuccessor : .stayOut }
+        // A follower may not know yet that the operator has removed the successor too.
+        return fellows.contains(where: listsSuccessor) ? .wait : .stayOut
+    }
+}

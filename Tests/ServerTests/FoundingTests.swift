@@ -1,0 +1,88 @@
+import Testing
+
+@testable import Server
+
+/// The decisions of `--auto-join` that real members rarely meet. Tests/Models/auto_join.py has the others.
+@Suite struct FoundingTests {
+    private static let cluster: UInt64 = 5
+    private static let listed = ListedMembers(
+        own: JoinIdentity(name: "a", token: "token", peerURLs: ["http://a:2380"]),
+        peerURLs: ["a": ["http://a:2380"], "b": ["http://b:2380"], "c": ["http://c:2380"]])
+
+    private static func member(_ stage: FoundingStage?, of cluster: UInt64 = cluster, leads: Bool = false) -> JoinStatus {
+        JoinStatus(cluster: cluster, isLeader: leads, stage: stage)
+    }
+
+    private static func answers(_ b: JoinStatus?, _ c: JoinStatus?) -> [ListedMembers.Answer] {
+        [ListedMembers.Answer(name: "b", status: b), ListedMembers.Answer(name: "c", status: c)]
+    }
+
+    private static func decide(
+        _ stage: FoundingStage, leads: Bool = false, voters: [String], _ b: JoinStatus?, _ c: JoinStatus?
+    ) -> Founding.Decision {
+        let local = Founding.LocalState(cluster: cluster, stage: stage, isLeader: leads, voters: voters)
+        return Founding(listed: listed, giveUpDelay: .zero).decide(local, answers(b, c))
+    }
+
+    /// Silence, an empty member, and a member of this or another cluster in each stage, or of 1.1.
+    private static var allStatuses: [JoinStatus?] {
+        var statuses: [JoinStatus?] = [nil, JoinStatus()]
+        for stage in [FoundingStage.provisional, .confirmed, .established, nil] {
+            for id in cluster - 1...cluster + 1 { statuses += [member(stage, of: id), member(stage, of: id, leads: true)] }
+        }
+        return statuses
+    }
+
+    @Test func confirmedMemberNeverGivesUp() {
+        for b in Self.allStatuses {
+            for c in Self.allStatuses {
+                if case .giveUp = Self.decide(.confirmed, voters: ["b"], b, c) { Issue.record("it gives up after \([b, c])") }
+            }
+        }
+    }
+
+    @Test func firstMemberIsEstablishedOnlyWhenAllVoteAndNoneCanGiveUp() {
+        let statuses = Self.allStatuses.filter { $0?.stage != .established }
+        for b in statuses {
+            for c in statuses {
+                let isSafe = [b, c].allSatisfy { $0?.cluster == Self.cluster && $0?.stage != .provisional }
+                #expect((Self.decide(.confirmed, voters: ["a", "b", "c"], b, c) == .advance(to: .established)) == isSafe)
+                #expect(Self.decide(.confirmed, voters: ["a", "b"], b, c) != .advance(to: .established))
+                #expect(Self.decide(.provisional, voters: ["a", "b", "c"], b, c) != .advance(to: .established))
+            }
+        }
+    }
+
+    @Test func lostQuorumNeedsTheWordOfEveryListedMember() {
+        let givesUp = { (c: JoinStatus?) in
+            if case .giveUp = Self.decide(.provisional, voters: ["b"], JoinStatus(), c) { true } else { false }
+        }
+        #expect(givesUp(JoinStatus()) && givesUp(Self.member(.provisional)))
+        #expect(!givesUp(nil) && !givesUp(Self.member(nil)) && !givesUp(Self.member(.provisional, leads: true)))
+    }
+
+    @Test func exactlyOneOfTwoFoundingsWithLeadersGoesOn() {
+        let givesUp = { (rival: UInt64) in
+            let other = Self.member(.provisional, of: rival, leads: true)
+            return if case .giveUp = Self.decide(.provisional, leads: true, voters: ["a"], other, nil) { true } else { false }
+        }
+        #expect(givesUp(Self.cluster + 1) && !givesUp(Self.cluster - 1))
+    }
+
+    @Test func removedMemberReturnsOnlyOnTheWordOfItsLeader() {
+        let removed = RemovedMember(listed: Self.listed, cluster: Self.cluster)
+        let follower = JoinStatus(cluster: Self.cluster, unreachable: ["http://A:2380"])
+        var leader = follower
+        leader.isLeader = true
+        var foreignLeader = leader
+        foreignLeader.cluster = Self.cluster + 1
+        #expect(removed.decide(Self.answers(leader, nil)) == .replaceSuccessor)
+        #expect(removed.decide(Self.answers(follower, nil)) == .wait)
+        #expect(removed.decide(Self.answers(follower, Self.member(.established, leads: true))) == .stayOut)
+        #expect(removed.decide(Self.answers(foreignLeader, nil)) == .stayOut)
+    }
+
+    @Test func memberOfAnOlderReleaseIsBelieved() {
+        #expect(Self.listed.mismatch(of: Self.member(nil), askedAs: "b") == nil)
+    }
+}
