@@ -1,10 +1,15 @@
 #!/usr/bin/env python3
-"""Checks the invariants of docs/architecture/auto-join.md with real members. Needs the failpoints of an unoptimized build."""
+"""Checks the invariants of docs/architecture/auto-join.md with real members. Needs the failpoints of an unoptimized build.
+
+Arguments select the scenarios whose names contain them.
+"""
 import glob
 import os
 import shutil
 import signal
+import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import NETWORK, SCRATCH, Client, Member, Rejected, b64, ports, until, utl
 
@@ -62,16 +67,16 @@ def die_at(member, failpoint):
     assert member.process.wait(120) == -signal.SIGKILL, member.log()[-2000:]
 
 
-def expect_waiting(member, reason, after=0):
-    assert until(lambda: reason in member.log()[after:], 120, 0.1), member.log()[-2000:]
+def expect_waiting(member, reason):
+    assert until(lambda: reason in member.log_since_start(), 120, 0.1), member.log()[-2000:]
     assert member.request("GET", "/livez")[0] == 200
-    assert "founds a new cluster" not in member.log()[after:]
+    assert "founds a new cluster" not in member.log_since_start()
 
 
 def expect_no_client(members, reason):
     """The members wait for the founding, and take no write."""
     for member in members:
-        assert until(lambda: reason in member.log(), 120, 0.1), member.log()[-2000:]
+        assert until(lambda: reason in member.log_since_start(), 120, 0.1), member.log()[-2000:]
         assert member.request("GET", "/readyz")[0] == 503
         try:
             Client(member.port, 0.5).v3("kv/put", key=b64("early"))
@@ -136,7 +141,6 @@ def founding_starts_again_without_the_founder_and_its_volume_may_return():
     founder.start()
     cluster.expect_complete()
     assert len(former_members(founder)) == 1
-    return cluster
 
 
 def founding_starts_again_without_one_of_two_voters():
@@ -149,7 +153,6 @@ def founding_starts_again_without_one_of_two_voters():
     cluster.start()
     cluster.expect_complete()
     assert len(former_members(founder)) == 1
-    return cluster
 
 
 def no_client_is_admitted_while_a_member_could_give_up():
@@ -163,7 +166,6 @@ def no_client_is_admitted_while_a_member_could_give_up():
     cluster.start()
     cluster.expect_complete()
     assert not any(map(former_members, cluster.members))
-    return cluster
 
 
 def operator_ends_a_founding_with_a_shorter_list():
@@ -174,7 +176,6 @@ def operator_ends_a_founding_with_a_shorter_list():
     founder.start()
     founder.wait_until_serving()
     second.wait_until_serving()
-    return cluster
 
 
 def operator_ends_a_founding_by_force_but_not_by_dropping_the_flag():
@@ -188,7 +189,6 @@ def operator_ends_a_founding_by_force_but_not_by_dropping_the_flag():
     founder.command += ["--auto-join", "--force-new-cluster"]
     founder.start()
     founder.wait_until_serving()
-    return cluster
 
 
 def replaced_member_returns_with_its_volume_and_a_removed_one_stays_out():
@@ -215,7 +215,6 @@ def replaced_member_returns_with_its_volume_and_a_removed_one_stays_out():
         member.start()
     first.wait_until_serving()
     assert cluster.voters(first).keys() == {first.name, second.name} and len(former_members(third)) == 1
-    return cluster
 
 
 def exchanged_addresses_count_as_silence():
@@ -226,12 +225,10 @@ def exchanged_addresses_count_as_silence():
     survivor.kill()
     cluster.lose_volume(first)
     cluster.lose_volume(second)
-    earlier = len(first.log())
     listen_at(first, cluster.urls[survivor.name])
     listen_at(survivor, cluster.urls[first.name])
     cluster.start()
-    expect_waiting(first, "leads to a member named address0", earlier)
-    return cluster
+    expect_waiting(first, "leads to a member named address0")
 
 
 def newcomer_enters_no_other_cluster():
@@ -250,7 +247,6 @@ def newcomer_enters_no_other_cluster():
         expect_waiting(newcomer, reason)
         newcomer.kill()
     cluster.expect_complete()
-    return cluster
 
 
 def member_that_is_listed_alone_founds_nothing_while_others_call():
@@ -262,20 +258,18 @@ def member_that_is_listed_alone_founds_nothing_while_others_call():
     cluster.expect_complete()
     first = cluster.members[0]
     cluster.lose_volume(first)
-    earlier = len(first.log())
     # As while DNS still has its former address.
     listen_at(first, f"http://127.0.0.1:{next(ports)}")
     first.start()
-    expect_waiting(first, "no other member could call it", earlier)
+    expect_waiting(first, "no other member could call it")
     first.kill()
     listen_at(first, cluster.urls[first.name])
     first.start()
-    expect_waiting(first, "keeps calling this peer port", earlier)
+    expect_waiting(first, "keeps calling this peer port")
     first.kill()
     list_only(first, *cluster.urls.items())
     first.start()
     cluster.expect_complete()
-    return cluster
 
 
 def lost_member_returns_despite_kills_and_the_cluster_grows():
@@ -303,7 +297,6 @@ def lost_member_returns_despite_kills_and_the_cluster_grows():
     first.stop()
     first.start()
     assert until(lambda: "--initial-cluster lacks" in first.log(), 120)
-    return cluster
 
 
 def leader_may_die_between_the_removal_and_the_addition():
@@ -316,7 +309,6 @@ def leader_may_die_between_the_removal_and_the_addition():
     assert until(lambda: not all(member.is_running() for member in cluster.members), 120)
     cluster.start()
     cluster.expect_complete()
-    return cluster
 
 
 def empty_majority_waits_for_the_last_member():
@@ -330,16 +322,14 @@ def empty_majority_waits_for_the_last_member():
     cluster.lose_volume(second)
     second.start()
     assert until(lambda: "majority2 (" in second.log().splitlines()[-1], 120)
-    earlier = len(first.log())
     first.start()
-    expect_waiting(first, "no answer from majority2", earlier)
+    expect_waiting(first, "no answer from majority2")
     survivor.start()
-    expect_waiting(first, "has no quorum", earlier)
+    expect_waiting(first, "has no quorum")
     survivor.stop()
     survivor.command.append("--force-new-cluster")
     survivor.start()
     cluster.expect_complete()
-    return cluster
 
 
 def live_member_is_not_displaced():
@@ -364,7 +354,6 @@ def live_member_is_not_displaced():
     expect_waiting(twin, "is alive")
     twin.kill()
     assert cluster.voters(cluster.members[0]) == voters
-    return cluster
 
 
 def only_a_new_cluster_starts_from_the_restore():
@@ -384,7 +373,6 @@ def only_a_new_cluster_starts_from_the_restore():
     cluster.lose_volume(cluster.members[0])
     cluster.start()
     cluster.expect_complete()
-    return cluster
 
 
 def restore_of_another_member_than_the_founder_is_not_ignored():
@@ -392,10 +380,9 @@ def restore_of_another_member_than_the_founder_is_not_ignored():
     cluster.members[1].command.append(f"--initial-restore={SCRATCH}/any")
     cluster.start()
     expect_waiting(cluster.members[0], "other1 has --initial-restore")
-    return cluster
 
 
-for scenario in (
+SCENARIOS = (
     founding_starts_again_without_the_founder_and_its_volume_may_return,
     founding_starts_again_without_one_of_two_voters,
     no_client_is_admitted_while_a_member_could_give_up,
@@ -411,8 +398,18 @@ for scenario in (
     live_member_is_not_displaced,
     only_a_new_cluster_starts_from_the_restore,
     restore_of_another_member_than_the_founder_is_not_ignored,
-):
-    if all(word in scenario.__name__ for word in sys.argv[1:]):
-        for finished in scenario().members:
-            finished.kill()
-        print("ok:", scenario.__name__.replace("_", " "), flush=True)
+)
+
+
+def run_alone(scenario):
+    return subprocess.run([sys.executable, __file__, scenario.__name__]).returncode
+
+
+selected = [scenario for scenario in SCENARIOS if all(word in scenario.__name__ for word in sys.argv[1:])]
+if len(selected) == 1:
+    selected[0]()
+    print("ok:", selected[0].__name__.replace("_", " "))
+else:
+    # The scenarios mostly wait.
+    with ThreadPoolExecutor(3) as pool:
+        sys.exit(any(list(pool.map(run_alone, selected))) or not selected)

@@ -126,7 +126,7 @@ class Member(Client):
 
     def __init__(self, name, peer_urls, flags, environment):
         super().__init__(next(ports), timeout=30)
-        self.name, self.process = name, None
+        self.name, self.process, self.log_start = name, None, 0
         self.url = f"http://127.0.0.1:{self.port}"
         self.dir = os.path.join(SCRATCH, name)
         self.environment = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "ETCLITE_"))} | environment
@@ -145,6 +145,7 @@ class Member(Client):
     def start(self):
         self.disconnect()
         with open(self.dir + ".log", "ab") as log:
+            self.log_start = log.tell()
             self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=self.environment)
         children.append(self.process)
 
@@ -179,6 +180,9 @@ class Member(Client):
 
     def log(self):
         return pathlib.Path(self.dir + ".log").read_text(errors="replace")
+
+    def log_since_start(self):
+        return pathlib.Path(self.dir + ".log").read_bytes()[self.log_start :].decode(errors="replace")
 
     def has_healed(self):
         return os.path.exists(self.dir + "/member/damaged")

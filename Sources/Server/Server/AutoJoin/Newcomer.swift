@@ -163,7 +163,7 @@ struct Newcomer: Sendable {
 extension Newcomer {
     init(_ configuration: ServerConfiguration) throws(StartupError) {
         try configuration.verify(configuration.parseInitialCluster(), .live)
-        // A member that is refused calls again within a second, and one that has got no answer within two.
+        // A member calls again within a second if the port was closed, and within two if it got no answer.
         let listeningTime = Duration.milliseconds(max(1000, configuration.electionMilliseconds)) * 2.5
         self.init(
             listed: ListedMembers(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
