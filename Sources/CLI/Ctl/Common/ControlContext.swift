@@ -10,7 +10,7 @@ struct ControlContext: Sendable {
     var program = ProgramName(path: "etclitectl")
     /// False if API 3 was chosen without `ETCDCTL_API`.
     var isAPIExplicit = true
-    let console: Console
+    var console: Console
     var http: HTTPClient
     var kubeadm = KubeadmCertificates()
     /// After this is called, Ctrl-C exits with status 0.

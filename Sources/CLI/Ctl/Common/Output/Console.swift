@@ -6,7 +6,7 @@ import Recovery
 /// The standard streams of a command. Tests substitute closures that collect the output.
 package struct Console: Sendable {
     package let out: @Sendable (String) -> Void
-    package let err: @Sendable (String) -> Void
+    package private(set) var err: @Sendable (String) -> Void
     /// Reads all of stdin as raw bytes.
     let readInput: @Sendable () -> [UInt8]
     /// Reads one line without echo; returns nil at the end of the input.
@@ -29,6 +29,14 @@ package struct Console: Sendable {
     package func errorLine(_ text: String) { err(text + "\n") }
 
     package var isTerminal: Bool { style.isTerminal }
+
+    /// Makes each line of `err` a comment of `sh`, for a command that prints a script. `kubectl exec -it` merges the two streams.
+    mutating func printErrorsAsComments() {
+        err = { [err] text in
+            let lines = text.utf8.split(separator: UInt8(ascii: "\n"))
+            err(lines.map { "# " + String(decoding: $0, as: UTF8.self) + "\n" }.joined())
+        }
+    }
 
     /// Shows progress on standard error, if that is a terminal or `isForced`, until the command ends.
     func startProgress(_ stage: String, isForced: Bool = false) {

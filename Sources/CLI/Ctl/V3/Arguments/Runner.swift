@@ -55,6 +55,10 @@ extension V3 {
             if parsed.flags.bool("v2"), parsed.flags.bool("v3") { throw CommandError(usage: "give either --v2 or --v3") }
             switch command.action {
             case .v3(let body):
+                var context = context
+                // No other text may pass for a part of a script, and that includes the progress.
+                let printsScript = parsed.flags.bool("script")
+                if printsScript { context.console.printErrorsAsComments() }
                 var options = try Options(parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
                 if group?.usesKubeadm == true,
                     let found = context.kubeadm.variables(completing: options, console: context.console)
@@ -63,7 +67,7 @@ extension V3 {
                     options = try Options(parsed.flags, environment: environment, acceptsYAML: command.printsYAML)
                 }
                 let isOwn = context.extraCommands.contains { $0.name == (group ?? command).name }
-                if isOwn { context.console.startProgress("reading", isForced: parsed.flags.bool("progress")) }
+                if isOwn, !printsScript { context.console.startProgress("reading", isForced: parsed.flags.bool("progress")) }
                 do {
                     try await body(Invocation(words: parsed, options: options, context: context))
                 } catch let failure as CallError {
