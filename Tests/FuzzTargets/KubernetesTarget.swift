@@ -48,7 +48,8 @@ private func revertPreview(from old: [UInt8], to new: [UInt8]) -> [String] {
             action: .put,
             before: KeyState(value: old, created: 1, modified: 1), after: KeyState(value: new, created: 1, modified: 2)))
     guard let edit = log.edited.first.flatMap({ ObjectEdit($0) }) else { return [] }
-    _ = try? edit.patches(for: new)
+    if let patches = try? edit.patches(for: new) { _ = ReferenceCheck().objects(neededBy: patches, of: edit.key) }
+    _ = log.rollback(of: edit)
     return edit.lines(isReversed: true)
 }
 

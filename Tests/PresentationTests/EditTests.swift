@@ -16,19 +16,39 @@ struct EditTests {
         _ body: String, by managers: KeyValuePairs<String, String> = [:], at path: String = "configmaps/n/c", kind: String = "K",
         uid: String = "u", metadata: String = ""
     ) {
-        let entries = managers.map { "{'manager':'\($0.key)','fieldsV1':{\($0.value)}}" }.joined(separator: ",")
+        let entries = managers.map { name, fields in
+            "{'manager':'\(name)','subresource':'\(fields.hasPrefix("'f:status'") ? "status" : "")','fieldsV1':{\(fields)}}"
+        }.joined(separator: ",")
         let text =
             "{'apiVersion':'v1','kind':'\(kind)','metadata':{'uid':'\(uid)','managedFields':[\(entries)]\(metadata)},\(body)}"
         store.write(path, text.replacing("'", with: "\""))
     }
 
-    private func log(_ selection: DeletionSelection = DeletionSelection()) -> EditLog {
-        store.changes.reduce(into: EditLog(selection: selection)) { $0.add($1) }
+    private func log(_ selection: DeletionSelection = DeletionSelection(), after index: UInt64 = 0, by managers: [String] = [])
+        -> EditLog
+    {
+        store.changes.filter { $0.index > index }.reduce(into: EditLog(selection: selection, managers: managers)) { $0.add($1) }
+    }
+
+    /// The changed fields after the first write, each with what `kube revert` does.
+    private func verdicts(after index: UInt64 = 1, naming path: String? = nil, by managers: [String] = []) -> [String] {
+        var selection = DeletionSelection()
+        selection.object = path.map(store.key)
+        return log(selection, after: index, by: managers).edited.compactMap { ObjectEdit($0) }.flatMap { edit in
+            edit.lines(isReversed: false).map { (edit.object.doubt == nil ? "revert " : "leave ") + $0 }
+        }
+    }
+
+    /// The objects that the revert of the first edited object needs.
+    private func needs() throws -> [String] {
+        let edit = try #require(edits.first)
+        let check = store.changes.reduce(into: ReferenceCheck()) { $0.add($1) }
+        return check.objects(neededBy: try patches(edit), of: edit.key).map(\.argumentText)
     }
 
     private var edits: [ObjectEdit] { log().edited.compactMap { ObjectEdit($0) } }
     private var lines: [String] { edits.flatMap { $0.lines(isReversed: false) } }
-    private var entries: [EditLog.Entry] { log().entries }
+    private var entries: [EditLog.Entry] { log().entries { _ in "COMMAND" } }
 
     private func patches(_ earlier: ObjectEdit? = nil) throws -> ObjectEdit.Patches {
         let edit = try #require(earlier ?? edits.first)
@@ -39,28 +59,123 @@ struct EditTests {
         (patch?.elements ?? []).map { $0.members.map(\.value.line).joined(separator: " ").replacing("\"", with: "") }
     }
 
-    @Test func statusAndTheWritesOfControllersAreLeftOut() {
-        put("'image':1,'replicas':1,'status':1")
-        put("'image':2,'replicas':2,'status':2", by: ["ci": "'f:image':{},'f:replicas':{}"])
-        put("'image':2,'replicas':5,'status':3", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
-        put("'image':3,'replicas':5,'status':4", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
-        #expect(lines == ["~ image: 1 -> 3  (by ci)"])
+    /// Without the last operation, which marks the write as a revert's.
+    private func valueOperations(_ earlier: ObjectEdit? = nil) throws -> [String] {
+        operations(try patches(earlier).values).dropLast()
     }
 
-    @Test func scalingWithoutAManagerCountsUnlessAnAutoscalerHasActed() {
+    @Test func statusIsLeftOutAndAControllersWriteIsListedButLeft() {
+        put("'image':1,'replicas':1,'status':1")
+        put("'image':2,'replicas':1,'status':2", by: ["ci": "'f:image':{}"])
+        put("'image':2,'replicas':5,'status':3", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
+        put("'image':3,'replicas':5,'status':4", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
+        #expect(verdicts() == ["revert ~ image: 1 -> 3  (by ci)", "leave ~ replicas: 1 -> 5  (by kube-controller-manager)"])
+    }
+
+    @Test func scalingWithoutAManagerIsLeftIfAnAutoscalerHasActed() {
         for count in 1...2 { put("'spec':{'replicas':\(count)}") }
-        #expect(lines == ["~ spec.replicas: 1 -> 2  (by unknown)"])
+        #expect(verdicts() == ["revert ~ spec.replicas: 1 -> 2  (by unknown)"])
         for time in 1...2 {
             put(
                 "'spec':{'scaleTargetRef':{'kind':'K','name':'c'}},'status':{'lastScaleTime':\(time)}",
                 at: "horizontalpodautoscalers/n/h")
         }
-        #expect(lines.isEmpty)
+        #expect(verdicts() == ["leave ~ spec.replicas: 1 -> 2  (by unknown)"])
+        #expect(verdicts(naming: "configmaps/n/c", by: ["unknown"]) == ["revert ~ spec.replicas: 1 -> 2  (by unknown)"])
         put("'spec':{'replicas':0}")
-        #expect(lines == ["~ spec.replicas: 1 -> 0  (by unknown)"])
+        #expect(verdicts() == ["revert ~ spec.replicas: 1 -> 0  (by unknown)"])
     }
 
-    @Test(arguments: [("node.kubernetes.io/not-ready", 0), ("dedicated", 1)])
+    @Test func removalOfAControllersFieldIsListedAndRevertedOnRequest() {
+        put("'a':1,'b':1", by: ["kube-controller-manager": "'f:a':{},'f:b':{}"])
+        put("'a':1", by: ["kube-controller-manager": "'f:a':{}"])
+        for managers in [[], ["ci"]] { #expect(verdicts(by: managers) == ["leave - b: 1  (by unknown)"]) }
+        #expect(verdicts(by: ["unknown"]) == ["revert - b: 1  (by unknown)"])
+        #expect(verdicts(naming: "configmaps/n/c") == ["revert - b: 1  (by unknown)"])
+    }
+
+    @Test(arguments: [false, true]) func writeIsHiddenOnlyIfBothItsManagerAndItsObjectPointToAController(hasOwner: Bool) {
+        for value in 1...2 {
+            let owner = hasOwner ? ",'ownerReferences':[{'uid':'o'}]" : ""
+            put("'a':\(value)", by: ["k3s": "'f:a':{}", "k3s": "'f:status':{}"], metadata: owner)
+        }
+        #expect(verdicts() == (hasOwner ? [] : ["leave ~ a: 1 -> 2  (by k3s)"]))
+        #expect(verdicts(by: ["k3s"]) == ["revert ~ a: 1 -> 2  (by k3s)"])
+    }
+
+    @Test(arguments: [false, true]) func endpointsOfARenamedControllerAreNotReverted(hasLabel: Bool) {
+        let label = hasLabel ? ",'labels':{'endpoints.kubernetes.io/managed-by':'endpoint-controller'}" : ""
+        for value in 1...2 { put("'a':\(value)", by: ["k3s": "'f:a':{}"], at: "services/endpoints/n/e", metadata: label) }
+        #expect(verdicts() == (hasLabel ? [] : ["leave ~ a: 1 -> 2  (by k3s)"]))
+    }
+
+    @Test func editOfAWorkloadsPodIsListedButLeft() {
+        let owner = ",'ownerReferences':[{'apiVersion':'apps/v1','kind':'ReplicaSet','uid':'o'}]"
+        for value in 1...2 { put("'a':\(value)", by: ["kubectl": "'f:a':{}"], at: "pods/n/web", metadata: owner) }
+        #expect(verdicts() == ["leave ~ a: 1 -> 2  (by kubectl)"])
+    }
+
+    @Test func newObjectIsLeftUnlessItIsNamed() {
+        put("'a':1", by: ["kubelet": "'f:a':{}"])
+        put("'a':1,'b':1", by: ["kubelet": "'f:a':{}", "kubeadm": "'f:b':{}"])
+        #expect(verdicts(after: 0) == ["leave + b: 1  (by kubeadm)"])
+        #expect(entries.last?.lines.last?.hasSuffix("created in that time. To revert it anyway: COMMAND") == true)
+        #expect(verdicts(after: 0, naming: "configmaps/n/c") == ["revert + b: 1  (by kubeadm)"])
+    }
+
+    @Test(arguments: [("kubectl-create", "revert"), ("app-server", "leave")])
+    func onlyKubectlOverwritesAnObjectByCreatingItAgain(manager: String, verdict: String) {
+        put("'a':1")
+        store.delete("configmaps/n/c")
+        put("'a':2", by: [manager: "'f:a':{}"], uid: "new")
+        #expect(verdicts() == ["\(verdict) ~ a: 1 -> 2  (by \(manager))"])
+    }
+
+    @Test func writeOfAnUnselectedManagerIsNeverUndone() throws {
+        put("'a':1,'b':1,'c':1")
+        put("'a':2,'b':1,'c':1", by: ["ci": "'f:a':{}"])
+        put("'a':2,'b':1,'c':2", by: ["ci": "'f:a':{}", "other": "'f:c':{}"])
+        #expect(verdicts(by: ["ci"]) == ["revert ~ a: 1 -> 2  (by ci)"])
+        put("'a':3,'b':1,'c':2", by: ["other": "'f:a':{},'f:c':{}"])
+        put("'a':3,'b':2,'c':2", by: ["ci": "'f:b':{}", "other": "'f:a':{},'f:c':{}"])
+        let edit = ObjectEdit(try #require(log(after: 1, by: ["ci"]).edited.first))
+        #expect(throws: ObjectEdit.Conflict.shared(path: "a", manager: "other")) { try patches(edit) }
+    }
+
+    @Test func revertIsRecognisedAlsoIfItOnlyRemovesOrAnEditFollows() throws {
+        put("'b':1", by: ["ci": "'f:b':{}"])
+        put("'a':1,'b':1", by: ["ci": "'f:a':{},'f:b':{}"])
+        #expect(operations(try patches().values).last?.hasPrefix("add /metadata/managedFields/- {manager:etclite-revert") == true)
+        put("'b':1", by: ["ci": "'f:b':{}", "etclite-revert": "'f:metadata':{'f:annotations':{'f:etclite-revert':{}}}"])
+        #expect(log(after: 2).edited.map { ObjectEdit($0)?.undoesRevert } == [true])
+        put("'b':1", by: ["ci": "'f:b':{}"])
+        put("'a':2,'b':1", by: ["ci": "'f:a':{},'f:b':{}"])
+        #expect(log(after: 2).edited.map { ObjectEdit($0)?.undoesRevert } == [true])
+        #expect(edits.map(\.undoesRevert) == [false])
+    }
+
+    @Test func earlierTemplateNeedsItsRequiredAndItsDeletedReferences() throws {
+        put("'a':1", at: "secrets/n/deleted")
+        store.delete("secrets/n/deleted")
+        for name in ["old", "new"] {
+            let sources = [
+                "{'configMapRef':{'name':'\(name)'}}", "{'secretRef':{'name':'extra-\(name)','optional':true}}",
+                "{'secretRef':{'name':'deleted'}}", "{'secretRef':{'name':'same'}}",
+            ]
+            put("'spec':{'envFrom':[\(sources.joined(separator: ","))]}", at: "deployments/n/app")
+        }
+        #expect(try needs() == ["configmaps old -n n", "secrets deleted -n n"])
+    }
+
+    @Test func earlierTextNeedsTheDeletedObjectsOfItsNameThatItCanReach() throws {
+        let paths = ["services/specs/n/old", "services/specs/far/old", "services/specs/other/old", "storageclasses/old"]
+        for path in paths { put("'a':1", at: path) }
+        for path in paths { store.delete(path) }
+        for name in ["old", "new"] { put("'spec':{'backend':'\(name)','in':'far'}", at: "example.com/routes/n/r") }
+        #expect(try needs() == ["services old -n far", "services old -n n", "storageclasses old"])
+    }
+
+    @Test(arguments: [("node.kubernetes.io/not-ready", 0), ("node.kubernetes.io/out-of-service", 1), ("dedicated", 1)])
     func onlyTheTaintsOfUsersCount(key: String, count: Int) {
         for spec in ["'taints':[{'key':'\(key)'}]", ""] { put("'spec':{\(spec)}", at: "minions/one", kind: "Node") }
         #expect(edits.count == count)
@@ -71,14 +186,18 @@ struct EditTests {
         put("'a':2,'crt':1", by: ["kubectl": "'f:a':{}"])
         put("'a':2,'crt':2", by: ["kubectl": "'f:a':{}", "cert-manager": "'f:crt':{}"])
         put("'a':2,'crt':3", by: ["kubectl": "'f:a':{},'f:crt':{}"])
-        #expect(lines == ["~ a: 1 -> 2  (by kubectl)", "~ crt: 2 -> 3  (by kubectl)"])
+        #expect(
+            verdicts() == [
+                "revert ~ a: 1 -> 2  (by kubectl)", "revert ~ crt: 2 -> 3  (by kubectl)",
+                "leave ~ crt: 1 -> 2  (by cert-manager)",
+            ])
     }
 
     @Test func oldSystemTaintDoesNotReturn() throws {
         for spec in ["'taints':[{'key':'a'},{'key':'node.kubernetes.io/unreachable'}]", ""] {
             put("'spec':{\(spec)}", kind: "Node")
         }
-        #expect(operations(try patches().values).last == "add /spec/taints [{key:a}]")
+        #expect(try valueOperations().last == "add /spec/taints [{key:a}]")
     }
 
     @Test func addressOfAServiceIsLeftOut() {
@@ -86,15 +205,13 @@ struct EditTests {
         #expect(edits.isEmpty)
     }
 
-    @Test func ownedObjectCountsOnlyForKubectlOrByName() {
+    @Test func ownedObjectIsRevertedOnlyForKubectlOrByName() {
         let owner = ",'ownerReferences':[{'uid':'o'}]"
         for value in 1...2 { put("'a':\(value)", by: ["operator": "'f:a':{}"], metadata: owner) }
-        #expect(entries.isEmpty)
-        var named = DeletionSelection()
-        named.object = store.key("configmaps/n/c")
-        #expect(log(named).edited.map(\.isEdited) == [true])
+        #expect(verdicts() == ["leave ~ a: 1 -> 2  (by operator)"])
+        #expect(verdicts(naming: "configmaps/n/c") == ["revert ~ a: 1 -> 2  (by operator)"])
         put("'a':3", by: ["kubectl-edit": "'f:a':{}"], metadata: owner)
-        #expect(lines == ["~ a: 2 -> 3  (by kubectl-edit)"])
+        #expect(verdicts() == ["leave ~ a: 1 -> 2  (by operator)", "revert ~ a: 2 -> 3  (by kubectl-edit)"])
     }
 
     @Test func removalIsNotAttributedToTheManagerThatLostTheField() {
@@ -135,7 +252,7 @@ struct EditTests {
         let edit = edits.first
         put("'l':[{'name':'new'},{'name':'web','a/b':2}]")
         #expect(
-            operations(try patches(edit).values) == [
+            try valueOperations(edit) == [
                 "test /metadata/uid u", "test /l/1/name web", "test /l/1/a~1b 2", "add /l/1/a~1b 1",
             ])
     }
@@ -147,7 +264,7 @@ struct EditTests {
             "test /metadata/uid u", "test /l [{name:z},{name:b}]", "test /rules [{x:2}]", "remove /l/0", "add /l/0 {name:a}",
             "add /l/2 {name:c}", "add /rules [{x:1},{x:2}]",
         ]
-        #expect(operations(try patches().values) == expected)
+        #expect(try valueOperations() == expected)
     }
 
     @Test func laterChangeOfAnEditedFieldOrOfTheUIDIsAConflict() {
@@ -163,7 +280,7 @@ struct EditTests {
         put("'a':1")
         store.delete("configmaps/n/c")
         put("'a':2", uid: "new")
-        #expect(operations(try patches().values) == ["test /metadata/uid new", "test /a 2", "add /a 1"])
+        #expect(try valueOperations() == ["test /metadata/uid new", "test /a 2", "add /a 1"])
     }
 
     @Test func fieldsReturnToTheirManagersEvenAfterAnInterruption() throws {
@@ -179,6 +296,22 @@ struct EditTests {
         #expect(try patches().managers == nil)
     }
 
+    @Test func fieldReturnsToAManagerThatHasEditedItsOwnValue() throws {
+        for value in 1...2 { put("'a':\(value)", by: ["ci": "'f:a':{}"]) }
+        let edit = edits.first
+        put("'a':1", by: ["etclite-revert": "'f:a':{}"])
+        let expected = "add /metadata/managedFields [{manager:ci,fieldsType:FieldsV1,fieldsV1:{f:a:{}}}]"
+        #expect(operations(try patches(edit).managers).last == expected)
+    }
+
+    @Test(arguments: [("a.b-c", "n", "advice"), ("a", "other", "warning"), ("--a=b", "n", "none"), ("a", "-n", "none")])
+    func helmAdviceNeedsValidNamesAndWarnsOfAnotherNamespace(name: String, namespace: String, expected: String) throws {
+        let release = ",'annotations':{'meta.helm.sh/release-name':'\(name)','meta.helm.sh/release-namespace':'\(namespace)'}"
+        for value in 1...2 { put("'a':\(value)", by: ["helm": "'f:a':{}"], metadata: release) }
+        let rollback = log().rollback(of: try #require(edits.first))
+        #expect((rollback.map { $0.warning == nil ? "advice" : "warning" } ?? "none") == expected)
+    }
+
     @Test func helmUpgradesPointToTheVersionBeforeTheFirst() {
         let release = ",'annotations':{'meta.helm.sh/release-name':'shop','meta.helm.sh/release-namespace':'n'}"
         put("'a':1", by: ["helm": "'f:a':{}"], metadata: release)
@@ -186,7 +319,7 @@ struct EditTests {
             put("'a':1", at: "secrets/n/sh.helm.release.v1.shop.v\(version)")
             put("'a':\(version)", by: ["helm": "'f:a':{}"], metadata: release)
         }
-        #expect(edits.map { log().rollback(of: $0)?.commandText } == ["helm rollback shop 8 -n n"])
+        #expect(edits.map { log().rollback(of: $0)?.words.commandText } == ["helm rollback shop 8 -n n"])
     }
 
     @Test func podNeedsARestartOnlyIfItMayHaveReadTheBadValues() {

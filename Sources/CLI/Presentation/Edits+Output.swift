@@ -9,12 +9,16 @@ extension EditLog {
     package typealias Entry = (index: UInt64, lines: [String], json: JSONValue)
 
     /// The list of `kube changed`, oldest first.
-    package var entries: [Entry] { edited.flatMap { $0.entries(in: self) }.sorted { $0.index < $1.index } }
+    ///
+    /// - Parameter command: Returns the command that reverts writes in doubt.
+    package func entries(command: (EditedObject) -> String) -> [Entry] {
+        edited.flatMap { $0.entries(in: self, left: $0.leftText(command: command)) }.sorted { $0.index < $1.index }
+    }
 }
 
 extension EditedObject {
     /// Edits that cancel out have no entry.
-    fileprivate func entries(in log: EditLog) -> [EditLog.Entry] {
+    fileprivate func entries(in log: EditLog, left: String?) -> [EditLog.Entry] {
         var entries: [EditLog.Entry] = []
         func add(_ kind: String, _ change: KeyChange, _ suffix: String = "", details: [String] = [], json: JSONValue = [:]) {
             let heading = "\(change.timeText)  index \(change.index)  \(kind)  \(key.argumentText)\(suffix)"
@@ -28,14 +32,28 @@ extension EditedObject {
         }
         if let deletion { add("deleted", deletion) }
         guard isEdited, let firstEdit else { return entries }
+        let note = left.map { ["kube revert leaves this: " + $0] } ?? []
         guard let edit = ObjectEdit(self) else {
-            add("unreadable", firstEdit, details: [Self.unreadableText])
+            add("unreadable", firstEdit, details: [Self.unreadableText] + note, json: ["left": left])
             return entries
         }
         guard !edit.fields.isEmpty else { return entries }
-        let rollback = log.rollback(of: edit)?.commandText
-        add("changed", firstEdit, details: edit.lines(isReversed: false), json: ["fields": edit.fields, "rollback": rollback])
+        let rollback = log.rollback(of: edit)
+        add(
+            "changed", firstEdit, details: edit.lines(isReversed: false) + note,
+            json: ["fields": edit.fields, "rollback": rollback?.words.commandText, "warning": rollback?.warning, "left": left])
         return entries
+    }
+
+    /// The reason why `kube revert` leaves the edits, and the way to undo them; nil if it does not leave them.
+    package func leftText(command: (EditedObject) -> String) -> String? {
+        guard let doubt, isEdited else { return nil }
+        let reason =
+            switch doubt {
+            case .controller: "a controller may have written it"
+            case .newObject: "the object was created in that time"
+            }
+        return "\(reason). To revert it anyway: \(command(self))"
     }
 
     package static let unreadableText = "it was written, but is encrypted at rest or cannot be compared"
@@ -52,6 +70,16 @@ extension ObjectEdit {
     }
 }
 
+extension HelmRollback {
+    package static let conflictNote = "If Helm 4 reports a conflict with a later write, add --force-conflicts to overwrite that."
+
+    package var warning: String? {
+        guard isInOtherNamespace else { return nil }
+        return "Warning: the object is in another namespace than this release, and its annotations may be false. "
+            + "First check with `helm get manifest` that the release has it."
+    }
+}
+
 extension ObjectEdit.Field: JSONConvertible {
     package var json: JSONValue { ["path": change.path, "before": change.old, "after": change.new, "managers": managers] }
 }
@@ -63,6 +91,9 @@ extension ObjectEdit.Conflict {
         case .replaced: "another object has taken its name; see `etclitectl kube history`"
         case .unreadable: "it is now encrypted, or stored in another version; set the fields with `kubectl edit`"
         case .changedAgain(let path): "\(SafeText.escaped(path.utf8)) was changed again; see `etclitectl kube history`"
+        case .shared(let path, let manager):
+            "\(SafeText.escaped(path.utf8)) was also changed by \(SafeText.escaped(manager.utf8)); "
+                + "to undo that too, give --by for each manager"
         }
     }
 }

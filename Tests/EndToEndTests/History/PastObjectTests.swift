@@ -96,6 +96,19 @@ struct PastObjectTests {
             #expect(managers.filter { $0 != "kube-controller-manager" } == ["kubectl-create"])
             try kubectl("set image -n shop deploy/a old=new")
         }
+        // A revert that only removes a field is recognised too, so a later window does not bring the bad value back.
+        let clean = try store.index()
+        try kubectl("set env -n shop deploy/a MODE=bad")
+        let between = Date().ISO8601Format(.init(includingFractionalSeconds: true))
+        for since in [clean, between] {
+            let arguments = ["--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s", "kube", "revert"]
+            let run = try Run(
+                Program.client, arguments + ["--since", since, "-n", "shop", "--wait", "0s", "--yes", "deployment", "a"],
+                environment: kubernetes.runbookVariables, seconds: 120)
+            #expect(since == clean ? run.succeeded : run.text.contains("an earlier revert"), "\(run.text)")
+            let stored = try kubectl("get -n shop deploy/a --show-managed-fields -o json")
+            #expect(!stored.contains("MODE") && !stored.contains("etclite-revert"), "\(stored)")
+        }
         let manifests = try ["deploy", "job", "svc", "secret"].map {
             try kube(store, "get \($0) a -n shop --show-secrets --at \(index)").text
         }
@@ -160,5 +173,59 @@ struct PastObjectTests {
         for value in 1...3 { try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)]) }
         let run = try kube(store, "revert --since @2 --until @3 --yes")
         #expect(run.termination == .exit(1) && run.text.hasSuffix("see `etclitectl kube history`\n"), "\(run.text)")
+    }
+
+    @Test func kubeRevertLeavesAnObjectUntilThePrunedOneThatItNamedIsBack() throws {
+        let store = try RevertFixture()
+        func deploy(_ name: String) throws {
+            try store.put(["/registry/deployments/n/web": object("Deployment", "web", #","spec":{"uses":"\#(name)"}"#)])
+        }
+        let pruned = ["/registry/configmaps/n/old": object("ConfigMap", "old")]
+        try store.put(pruned)
+        try deploy("old")
+        try deploy("new")
+        try store.delete("/registry/configmaps/n/old")
+        let command = "revert deployment web -n n --since @3 --until @4"
+        let run = try kube(store, command + " --yes")
+        #expect(run.termination == .exit(1) && run.text.contains("kube undelete configmaps old -n n"), "\(run.text)")
+        try store.put(pruned)
+        #expect(try !kube(store, command + " --dry-run").text.contains("conflict"))
+    }
+
+    @Test func kubeRevertLeavesANewObjectAndPrintsACommandThatSelectsIt() throws {
+        let store = try RevertFixture()
+        for value in 1...2 { try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)]) }
+        let run = try kube(store, "revert --since @1 --yes")
+        #expect(run.termination == .exit(1) && run.text.contains("left  configmaps c -n n"), "\(run.text)")
+        let command = try #require(run.text.firstMatch(of: /anyway: etclitectl kube (.*) --endpoints/))
+        #expect(try kube(store, String(command.1) + " --script").text.contains("kubectl patch"))
+    }
+
+    @Test func kubeRevertRefusesAStartBeforeTheHistoryAndNamesTheEarliest() throws {
+        let store = try RevertFixture()
+        func write(_ value: Int) throws {
+            try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)])
+        }
+        for value in 1...2 { try write(value) }
+        try store.ctl("forget", "--before", store.index(), "--yes")
+        try write(1)
+        let run = try kube(store, "revert --since @2 --dry-run")
+        let earliest = try #require(run.text.firstMatch(of: /earliest possible start is (--since \d+)/), "\(run.text)")
+        #expect(run.termination == .exit(1))
+        #expect(try kube(store, "revert --dry-run " + String(earliest.1)).succeeded)
+    }
+
+    /// As `kubectl exec -it` does, the terminal merges the two streams and adds carriage returns.
+    @Test(.enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
+    func scriptOfKubeRevertRunsThroughATerminalAndItsPreviewDoesNot() throws {
+        let store = try RevertFixture()
+        for value in ["'; echo RAN$((1+1)); '", "b"] {
+            try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":{"a":"\#(value)"}"#)])
+        }
+        let command = "\(Program.client) --endpoints 127.0.0.1:\(store.server.port) --command-timeout 60s kube revert"
+        let pipeline = #"{ echo 'kubectl() { cat; }'; script -qec "$0 --since @2 --wait 0s --script" /dev/null; } | sh"#
+        let run = try Run("sh", ["-c", pipeline, command], environment: ["TERM": "xterm"])
+        #expect(
+            run.succeeded && run.text == "Checking for 0 s that the values stay.\nDone: the values are back.\n", "\(run.text)")
     }
 }

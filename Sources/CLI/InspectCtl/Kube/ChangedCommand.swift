@@ -10,22 +10,23 @@ enum ChangedCommand {
         name: "changed", usage: "Lists what people and pipelines changed, by field and field manager",
         argumentsUsage: "[options]",
         description: """
-            Leaves out status, heartbeats and what controllers derive. With -w json, one object per line.
+            Leaves out status and heartbeats, and marks the changes that `kube revert` leaves. With -w json, one object per line.
             <when> is \(Moment.syntax).
             """,
         examples: ["--since '1h ago'", "-n shop -l app=web"],
         flags: [
             Flag("since", kind: .string(), usage: "list the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "list the changes up to <when>"), KubeCommands.selectorFlag,
+            KubeCommands.managerFlag,
         ], action: .v3(run))
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         try invocation.requireArguments(
-            0, "kube changed takes no argument; select with --since, -n and -l, or use `kube history`")
+            0, "kube changed takes no argument; select with --since, -n, -l and --by, or use `kube history`")
         let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
         let reader = try await DeletionReader(invocation)
         let log = try await reader.readEdits()
-        let entries = log.entries
+        let entries = log.entries(command: reader.commandToRevertAnyway)
         for entry in entries { console.line(isJSON ? entry.json.line : entry.lines.joined(separator: "\n")) }
         if entries.isEmpty {
             try await DeletedCommand.requireKubernetes(in: reader)
@@ -37,10 +38,13 @@ enum ChangedCommand {
         let objects = log.edited
         if objects.contains(where: { $0.deletion != nil }) { console.line("For the deletions, see `etclitectl kube deleted`.") }
         let edits = objects.compactMap { ObjectEdit($0) }.filter { !$0.fields.isEmpty }
-        for rollback in Set(edits.compactMap { log.rollback(of: $0)?.commandText }).sorted() {
-            console.line("To undo Helm's upgrade: " + rollback)
+        let rollbacks = Set(edits.compactMap { log.rollback(of: $0) }).map { rollback in
+            (["To undo Helm's upgrade: " + rollback.words.commandText, rollback.warning] as [String?]).compactMap { $0 }
+                .joined(separator: "\n    ")
         }
-        if edits.contains(where: { log.rollback(of: $0) == nil }) {
+        for rollback in rollbacks.sorted() { console.line(rollback) }
+        if !rollbacks.isEmpty { console.line(HelmRollback.conflictNote) }
+        if edits.contains(where: { $0.object.doubt == nil && log.rollback(of: $0) == nil }) {
             console.line("To put the fields back: " + reader.revertCommand(for: objects))
         }
     }
@@ -49,8 +53,16 @@ enum ChangedCommand {
 extension DeletionReader {
     /// The command that selects the same edits, even after later ones.
     func revertCommand(for objects: [EditedObject], _ more: [String] = []) -> String {
+        command("revert", (selection.object?.arguments ?? []) + arguments(selecting: objects, by: managers) + more)
+    }
+
+    /// The command for edits that are in doubt. It names the object and the managers, which leaves nothing to guess.
+    func commandToRevertAnyway(_ object: EditedObject) -> String {
+        command("revert", object.key.arguments + arguments(selecting: [object], by: object.managers), keepingFilters: false)
+    }
+
+    private func arguments(selecting objects: [EditedObject], by managers: [String]) -> [String] {
         let start = max(objects.filter(\.isEdited).map(\.first.index).min() ?? 1, 1) - 1
-        return command(
-            "revert", (selection.object?.arguments ?? []) + ["--since", "\(start)", "--until", "\(selection.upTo)"] + more)
+        return ["--since", "\(start)", "--until", "\(selection.upTo)"] + managers.map { "--by=" + $0 }
     }
 }

@@ -22,6 +22,8 @@ final class DeletionReader {
     private let invocation: V3.Invocation
 
     var prefix: String { log.prefix }
+    /// The field managers of `--by`.
+    var managers: [String] { invocation.flags.list("by") }
 
     init(_ invocation: V3.Invocation, target: TargetCluster? = nil) async throws {
         let flags = invocation.flags
@@ -83,9 +85,17 @@ final class DeletionReader {
             keys = [KeySelection(.v3, KeyRange(object.bytes(prefix: prefix)))]
             keys += related.map { KeySelection(.v3, prefix: $0.bytes(prefix: prefix)) }
         }
-        var edits = EditLog(prefix: prefix, selection: selection)
+        var edits = EditLog(prefix: prefix, selection: selection, managers: managers)
         try await visit(keys, after: selection.after, upTo: selection.upTo) { edits.add($0) }
         return edits
+    }
+
+    /// Reads the deletions around the edits: a pipeline may prune an object before its edit, or long after `--until`.
+    func readReferenceCheck() async throws -> ReferenceCheck {
+        defer { history.pause() }
+        var check = ReferenceCheck(prefix: prefix)
+        try await visit(log.lastingKeys(for: selection), after: await contextStart(before: selection.after)) { check.add($0) }
+        return check
     }
 
     private func resolveMoments() async throws {

@@ -11,6 +11,9 @@ enum KubeCommands {
 
     static let selectorFlag = Flag("selector", "l", kind: .string(), usage: "only the objects with these labels, such as app=web")
 
+    static let managerFlag = Flag(
+        "by", kind: .strings, usage: "only the writes of this field manager, even if it is a controller; may be repeated")
+
     static let command = Command(
         name: "kube", usage: "Shows the past of Kubernetes objects, and undoes deletions and changes",
         argumentsUsage: "<subcommand>",

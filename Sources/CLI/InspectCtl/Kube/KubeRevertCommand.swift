@@ -12,13 +12,15 @@ struct KubeRevertCommand {
         argumentsUsage: "[options] --since <when> [<kind> <name>]",
         description: """
             Shows a preview with a server-side dry run, asks, and patches the objects with your kubectl. It deletes nothing.
-            The exit status is 0 only if the values are back and have stayed. `etclitectl kube changed` lists the changes.
+            It leaves and lists the objects that were created in that time, and the changes that a controller may have made.
+            The exit status is 0 only if the other values are back and have stayed. `etclitectl kube changed` lists the changes.
             <when> is \(Moment.syntax).
             """,
         examples: ["-n shop --since '10m ago' --dry-run", "deployment web -n shop --since @567"],
         flags: [
             Flag("since", kind: .string(), usage: "undo the changes after <when>"),
             Flag("until", kind: .string(), usage: "undo only those up to <when>"), KubeCommands.selectorFlag,
+            KubeCommands.managerFlag,
             Flag(
                 "wait", kind: .duration(default: 30_000_000_000, text: "30s", allowsDays: true),
                 usage: "how long the values must stay"),
@@ -34,22 +36,40 @@ struct KubeRevertCommand {
     private let reader: DeletionReader
     private let objects: [EditedObject]
     private let run: KubeRevertRun
-    /// The parts of the selected time that the history lacks.
+    /// A line for the time after the end of the history, unless `--until` excludes it.
     private let gaps: [String]
 
     private var console: Console { invocation.console }
     private var flags: ParsedFlags { invocation.flags }
     private var wait: Duration { .nanoseconds(max(flags.duration("wait"), 0)) }
-    private var failures: [String] { run.items.filter { $0.problem != nil }.map(\.heading) + gaps }
+    /// The objects whose values are to go back.
+    private var targets: [KubeRevertRun.Item] { run.items.filter { $0.status != .left } }
+    private var failures: [String] { targets.filter { $0.problem != nil }.map(\.heading) + gaps }
     private var pendingCount: Int { run.items.count { $0.status == .revert } }
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         guard invocation.flags.bool("script") else { return try await KubeRevertCommand(invocation).execute() }
         do { try await KubeRevertCommand(invocation).printScript() } catch {
             // A pipeline has the status of `sh`, which is 0 for an empty script.
-            invocation.console.line("exit 1")
+            write(script: ["exit 1"], to: invocation.console)
             throw error
         }
+    }
+
+    /// A terminal, such as that of `kubectl exec -it`, ends each line with a carriage return. In a comment, `sh` ignores that.
+    private static func write(script: [String], to console: Console) {
+        console.line(script.map { console.isTerminal ? $0 + " #" : $0 }.joined(separator: "\n"))
+    }
+
+    /// Throws unless the history has every change of the selected time. Otherwise the first values that it has may be the bad ones.
+    private static func requireWholeHistory(in reader: DeletionReader, upTo revision: Int64) throws {
+        let lastGap = reader.gaps(upTo: revision).last { $0.start.index < reader.selection.upTo }
+        guard lastGap != nil || !reader.isStartRetained else { return }
+        let earliest = lastGap.map { "@\($0.end)" } ?? "\(reader.selection.after)"
+        throw CommandError(
+            v3: "the history lacks changes after --since, so the values of that time are unknown. \(reader.coverage)\n"
+                + "The earliest possible start is --since \(earliest). Use it only if the bad change is later, "
+                + "which `etclitectl kube changed` shows. Otherwise give a --source that reaches further back")
     }
 
     private init(_ invocation: V3.Invocation) async throws {
@@ -72,12 +92,13 @@ struct KubeRevertCommand {
             reader.selection.object = try await invocation.objectKey(history: reader.history, cluster: cluster)
         }
         let log = try await reader.readEdits()
+        try Self.requireWholeHistory(in: reader, upTo: revision)
         self.reader = reader
         objects = log.edited
-        gaps = reader.gaps(upTo: revision).filter { !reader.isEndPinned || $0.start.index < reader.selection.upTo }.map {
-            "The history lacks the changes after \($0.start.text) and up to revision \($0.end). Exclude them with --since or --until."
+        gaps = (reader.isEndPinned ? [] : reader.gaps(upTo: revision)).map {
+            "The history lacks the changes after \($0.start.text) and up to revision \($0.end). Exclude them with --until."
         }
-        run = try await KubeRevertRun(log, cluster, prefix: reader.prefix)
+        run = try await KubeRevertRun(log, from: reader, cluster)
         guard !run.items.isEmpty else {
             let lines = ["no selected object has a changed field. " + reader.coverage] + leftAlone
             throw CommandError(v3: (lines + ["Check the selection with `etclitectl kube changed`"]).joined(separator: "\n"))
@@ -105,6 +126,7 @@ struct KubeRevertCommand {
             if flags.bool("dry-run") { say([advice]) } else { throw CommandError(lines: advice) }
         }
         if flags.bool("dry-run") { return }
+        try requireTargets()
 
         if pendingCount > 0 {
             guard flags.bool("yes") || console.confirms("Revert?") else {
@@ -117,17 +139,32 @@ struct KubeRevertCommand {
         say(await restartAdvice())
         guard failures.isEmpty else {
             // The other failures have their own advice, and the same command would meet them again.
-            let canRetry = run.items.contains { $0.status == .rejected || $0.status == .overwritten }
+            let canRetry = run.items.contains {
+                $0.status == .rejected || $0.status == .overwritten || $0.status == .conflict && !$0.needs.isEmpty
+            }
             let retry = canRetry ? ["Once the cause is gone, run: " + reader.revertCommand(for: objects)] : []
             throw CommandError(v3: (["not all values are back:"] + failures + retry).joined(separator: "\n"))
         }
-        let limit = reader.isStartRetained ? "" : " as they were at the start of the history, which is later than --since"
-        say(["Done: the values of \(run.items.map(\.key).countsText) are back\(limit)."])
+        say(["Done: the values of \(targets.map(\.key).countsText) are back." + leftNote])
     }
 
-    private func printScript() async {
+    private func printScript() async throws {
         say(preview + (await restartAdvice()))
-        console.line(Kubectl.script(run.active.map { ($0.edit, $0.patches) }, wait: wait, isComplete: failures.isEmpty))
+        try requireTargets()
+        let script = Kubectl.script(
+            run.active.map { ($0.edit, $0.patches) }, wait: wait, isComplete: failures.isEmpty, note: leftNote)
+        Self.write(script: script, to: console)
+    }
+
+    private func requireTargets() throws {
+        guard targets.isEmpty else { return }
+        throw CommandError(v3: "nothing was reverted, because every change is left. To revert one, run its command above")
+    }
+
+    /// The end of the last line, so that "Done" does not seem to cover the changes in doubt.
+    private var leftNote: String {
+        let keys = Set(run.items.filter { $0.status == .left }.map(\.key))
+        return keys.isEmpty ? "" : " Changes of \(keys.countsText) were left; the preview lists them."
     }
 
     private func awaitOutcome() async throws {
@@ -146,8 +183,10 @@ struct KubeRevertCommand {
     }
 
     private var preview: [String] {
-        ["Preview: \(pendingCount) to patch, of \(run.items.map(\.key).countsText)."] + itemLines + leftAlone
-            + [reader.coverage] + gaps
+        let heading =
+            targets.isEmpty ? "Preview: 0 to patch." : "Preview: \(pendingCount) to patch, of \(targets.map(\.key).countsText)."
+        let helmNote = run.items.contains { $0.status == .helm } ? [HelmRollback.conflictNote] : []
+        return [[heading], itemLines, helmNote, leftAlone, [reader.coverage], gaps].flatMap { $0 }
     }
 
     private var itemLines: [String] {
@@ -157,7 +196,9 @@ struct KubeRevertCommand {
         }
         var short = ShortPreview()
         for item in run.items {
-            if item.problem == nil {
+            if item.status == .left {
+                short.add("leave because of a doubt", key: item.key.bytes(prefix: reader.prefix), lines: item.preview)
+            } else if item.problem == nil {
                 let action = item.status == .revert ? "patch" : "leave unchanged"
                 short.add(action, key: item.key.bytes(prefix: reader.prefix), lines: item.preview)
             } else {

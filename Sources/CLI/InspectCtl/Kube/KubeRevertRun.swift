@@ -9,13 +9,15 @@ import Recovery
 final class KubeRevertRun {
     /// The names are part of the JSON output.
     enum Status: String {
-        case revert, reverted, unchanged, helm, unreadable, conflict, rejected, overwritten
+        case revert, reverted, unchanged, helm, unreadable, conflict, rejected, overwritten, left
     }
 
     struct Item {
         let key: ObjectKey
         let edit: ObjectEdit?
         var patches: ObjectEdit.Patches?
+        /// The objects to which the earlier values refer.
+        var needs: [ObjectKey] = []
         var status = Status.revert
         /// The reason why the values are not back, and the next step.
         var problem: String?
@@ -25,9 +27,11 @@ final class KubeRevertRun {
 
     private(set) var items: [Item] = []
     private let cluster: TargetCluster
-    private let prefix: String
+    private let reader: DeletionReader
     /// Pods that are created after the revision of an object's patch have its reverted values.
     private var patchRevisions: [ObjectKey: Int64] = [:]
+
+    private var prefix: String { reader.prefix }
 
     /// The objects that have no problem so far.
     var active: [(index: Int, edit: ObjectEdit, patches: ObjectEdit.Patches)] {
@@ -37,18 +41,25 @@ final class KubeRevertRun {
         }
     }
 
-    init(_ log: EditLog, _ cluster: TargetCluster, prefix: String) async throws {
+    init(_ log: EditLog, from reader: DeletionReader, _ cluster: TargetCluster) async throws {
         self.cluster = cluster
-        self.prefix = prefix
+        self.reader = reader
+        let edited = log.edited.filter(\.isEdited)
+        let objects = edited.filter { $0.doubt == nil }
+        let references = try await objects.isEmpty ? ReferenceCheck() : reader.readReferenceCheck()
         // A reverted workload starts Pods, which must find the reverted ConfigMaps and Secrets.
-        let objects = log.edited.filter(\.isEdited)
         for object in objects.filter(\.key.holdsData) + objects.filter({ !$0.key.holdsData }) {
             ProgressPrinter.report("comparing objects", UInt64(items.count), UInt64(objects.count))
-            items.append(try await plan(object, in: log))
+            items.append(try await plan(object, in: log, references))
+        }
+        for object in edited {
+            guard let reason = object.leftText(command: reader.commandToRevertAnyway) else { continue }
+            let edit = ObjectEdit(object)
+            if edit?.fields.isEmpty != true { items.append(Item(key: object.key, edit: edit, status: .left, problem: reason)) }
         }
     }
 
-    private func plan(_ object: EditedObject, in log: EditLog) async throws -> Item {
+    private func plan(_ object: EditedObject, in log: EditLog, _ references: ReferenceCheck) async throws -> Item {
         var item = Item(key: object.key, edit: ObjectEdit(object))
         guard let edit = item.edit else {
             let key = [String(decoding: object.first.key, as: UTF8.self)].commandText
@@ -63,9 +74,31 @@ final class KubeRevertRun {
             item.fail(.conflict, error.text)
         }
         if item.status != .unchanged, let rollback = log.rollback(of: edit) {
-            item.fail(.helm, "Helm changed it; give a --since after that upgrade, or run: " + rollback.commandText)
+            let advice = "Helm changed it; give a --since after that upgrade, or run: " + rollback.words.commandText
+            item.fail(.helm, advice + (rollback.warning.map { "\n    " + $0 } ?? ""))
+        } else if item.status == .revert, let patches = item.patches {
+            item.needs = references.objects(neededBy: patches, of: item.key)
+            if let problem = try await missingText(item.needs) { item.fail(.conflict, problem) }
         }
         return item
+    }
+
+    /// Returns nil if all of these objects exist, and none is being deleted.
+    private func missingText(_ keys: [ObjectKey]) async throws -> String? {
+        let states = try await cluster.states(of: keys.map { $0.bytes(prefix: prefix) })
+        let missing = keys.filter { key in
+            states[key.bytes(prefix: prefix)].map { ObjectNode(key, value: $0.value).isTerminating } ?? true
+        }
+        guard !missing.isEmpty else { return nil }
+        let commands = missing.map { "\n    " + reader.undeleteCommand($0.arguments, keepingFilters: false) }
+        return "its earlier values name an object that is gone. First create that, or run:" + commands.joined()
+    }
+
+    /// Returns true, or marks the object and returns false.
+    private func requireNeededObjects(_ index: Int) async throws -> Bool {
+        guard let problem = try await missingText(items[index].needs) else { return true }
+        items[index].fail(.conflict, problem)
+        return false
     }
 
     func dryRun() async {
@@ -79,6 +112,7 @@ final class KubeRevertRun {
     func write() async throws {
         for (index, edit, patches) in active where items[index].status == .revert {
             ProgressPrinter.report("patching objects", UInt64(index), UInt64(items.count))
+            guard try await requireNeededObjects(index) else { continue }
             let revision = try await cluster.revision()
             if let values = patches.values, let error = await Kubectl.patch(edit, with: values) {
                 items[index].fail(.rejected, error)
@@ -94,8 +128,10 @@ final class KubeRevertRun {
         }
     }
 
-    /// Marks the objects whose values are no longer the earlier ones.
-    func check() async throws { for (index, edit, _) in active { _ = try await requireReverted(index, edit) } }
+    /// Marks the objects whose values are no longer the earlier ones, or name an object that is gone by now.
+    func check() async throws {
+        for (index, edit, _) in active where try await requireNeededObjects(index) { _ = try await requireReverted(index, edit) }
+    }
 
     func stalePods() async throws -> [StalePod] {
         let edits = active.filter { items[$0.index].status != .unchanged }.map(\.edit)
@@ -136,7 +172,7 @@ extension KubeRevertRun.Item {
         guard let edit, status != .unchanged, status != .helm else { return [heading] }
         if status == .revert, patches?.values == nil { return [heading, "    only the field managers"] }
         if edit.fields.isEmpty { return [heading, "    only the annotation of `kubectl apply`"] }
-        return [heading] + edit.lines(isReversed: true).map { "    " + $0 }
+        return [heading] + edit.lines(isReversed: status != .left).map { "    " + $0 }
     }
 
     var json: JSONValue { key.json.adding(["status": status.rawValue, "reason": problem, "fields": edit?.fields]) }

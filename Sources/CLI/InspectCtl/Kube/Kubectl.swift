@@ -35,15 +35,22 @@ enum Kubectl {
         if errors.firstRange(of: "connection to the server localhost:8080 ".utf8) != nil {
             return "kubectl reaches no cluster; set KUBECONFIG, under kubeadm to /etc/kubernetes/admin.conf"
         }
+        if errors.firstRange(of: #"User "kubernetes-admin" cannot "#.utf8) != nil {
+            return "kubeadm's admin.conf has lost its permissions; set KUBECONFIG to /etc/kubernetes/super-admin.conf"
+        }
         let shown = isSecret ? errors.prefix { !"{[".utf8.contains($0) } : errors[...]
         return SafeText.shortened(
             shown.split(separator: UInt8(ascii: "\n")).map { SafeText.escaped($0) }.joined(separator: " "), to: 600)
     }
 
-    /// A script for `sh` that applies the patches, waits, and exits with 0 only if all values are back.
+    /// The lines of a script for `sh` that applies the patches, waits, and exits with 0 only if all values are back.
     ///
     /// It is one compound command, so a shell runs no part of a truncated copy.
-    static func script(_ objects: [(edit: ObjectEdit, patches: ObjectEdit.Patches)], wait: Duration, isComplete: Bool) -> String {
+    ///
+    /// - Parameter note: The end of the message of success.
+    static func script(
+        _ objects: [(edit: ObjectEdit, patches: ObjectEdit.Patches)], wait: Duration, isComplete: Bool, note: String
+    ) -> [String] {
         func command(_ edit: ObjectEdit, _ patch: JSONValue, isDryRun: Bool = false) -> String {
             "printf '%s' \(SafeText.shellQuoted(patch.line)) | kubectl \(arguments(edit, isDryRun: isDryRun).commandText) >/dev/null"
                 // An error may quote the data.
@@ -52,20 +59,20 @@ enum Kubectl {
         var lines = ["{", "failed=\(isComplete ? 0 : 1)", #"fail() { printf '%s\n' "$1" >&2; failed=1; }"#]
         for (edit, patches) in objects {
             let commands = [patches.values, patches.managers].compactMap { $0 }.map { command(edit, $0) }
-            if commands.isEmpty { continue }
-            lines.append(
-                commands.joined(separator: " &&\n") + " ||\nfail " + ["Not patched: " + edit.key.argumentText].commandText)
+            guard let last = commands.last else { continue }
+            lines += commands.dropLast().map { $0 + " &&" }
+            lines += [last + " ||", ["fail", "Not patched: " + edit.key.argumentText].commandText]
         }
         lines += ["echo 'Checking for \(wait.components.seconds) s that the values stay.'", "sleep \(wait.components.seconds)"]
         for (edit, patches) in objects {
-            lines.append(
-                command(edit, patches.check, isDryRun: true) + " ||\nfail " + ["Not back: " + edit.key.argumentText].commandText)
+            lines.append(command(edit, patches.check, isDryRun: true) + " ||")
+            lines.append(["fail", "Not back: " + edit.key.argumentText].commandText)
         }
         lines += [
             #"[ "$failed" = 0 ] || { echo 'Not all values are back. Run etclitectl kube changed to see who has set them.' >&2; exit 1; }"#,
-            "echo 'Done: the values are back.'", "}",
+            ["printf", "%s\\n", "Done: the values are back." + note].commandText, "}",
         ]
-        return lines.joined(separator: "\n")
+        return lines
     }
 
     private static func arguments(_ edit: ObjectEdit, isDryRun: Bool) -> [String] {

@@ -1,43 +1,46 @@
 import GoCompat
 import History
 
-/// Collects the writes of people and pipelines, and leaves out those of controllers. See docs/kube-revert.md.
+/// Collects the writes to objects, and separates those that `kube revert` undoes from those that it leaves.
+/// See docs/kube-revert.md.
 package struct EditLog {
-    /// The beginnings of the names of field managers that only derive, count or renew.
-    private static let controllers = [
-        "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "cloud-controller-manager",
-        "clusterrole-aggregation-controller", "api-priority-and-fairness", "cluster-autoscaler", "cert-manager",
-    ]
-
     private let prefix: String
     private let selection: DeletionSelection
+    private let rules: WriterRules
+    /// The writes of people and pipelines, and the creations and deletions.
     private var objects: [ObjectKey: EditedObject] = [:]
+    /// The writes that may be a controller's.
+    private var doubtful: [ObjectKey: EditedObject] = [:]
+    /// The creation, without values, of each object that has no earlier values to return to.
+    private var creations: [ObjectKey: KeyChange] = [:]
     /// The version that each Helm release had before its first upgrade, by `ObjectNode.helmRelease`.
     private var helmVersions: [String: Int] = [:]
     /// The namespace, kind and name of each object that a HorizontalPodAutoscaler has scaled. Kubernetes notes no manager for that
     /// if `replicas` had none before.
     private var autoscaled: Set<[String]> = []
 
-    package init(prefix: String = ObjectKey.defaultPrefix, selection: DeletionSelection) {
+    /// - Parameter managers: Selects the writes of these field managers, unless it is empty.
+    package init(prefix: String = ObjectKey.defaultPrefix, selection: DeletionSelection, managers: [String] = []) {
         self.prefix = prefix
         self.selection = selection
+        rules = WriterRules(managers: Set(managers), isObjectNamed: selection.object != nil)
     }
 
     /// In the order of their first writes. Within one entry the key decides, because a member sends no ordinals.
+    ///
+    /// An object has more than one element if only some of its writes are in doubt.
     package var edited: [EditedObject] {
-        objects.values.filter(\.isSelected).map(withoutAutoscaling).sorted {
+        (objects.values.filter(\.isSelected).flatMap(withDoubts) + doubtful.values.filter(\.isSelected)).sorted {
             $0.first.index == $1.first.index
                 ? $0.first.key.lexicographicallyPrecedes($1.first.key) : $0.first.index < $1.first.index
         }
     }
 
-    /// The words of the command that undoes Helm's change of an object.
-    package func rollback(of edit: ObjectEdit) -> [String]? {
-        let annotations = edit.after.metadata.annotations
-        guard edit.isByHelm, let release = ObjectNode(edit.key, value: edit.object.after ?? []).helmRelease,
-            let name = annotations["meta.helm.sh/release-name"], let namespace = annotations["meta.helm.sh/release-namespace"]
-        else { return nil }
-        return ["helm", "rollback", name, helmVersions[release].map { String($0) } ?? "REVISION", "-n", namespace]
+    /// Nil unless Helm has changed the object.
+    package func rollback(of edit: ObjectEdit) -> HelmRollback? {
+        guard edit.isByHelm else { return nil }
+        let node = ObjectNode(edit.key, value: edit.object.after ?? [])
+        return HelmRollback(for: node, version: node.helmRelease.flatMap { helmVersions[$0] })
     }
 
     /// The changes of each key must be added in order.
@@ -53,19 +56,27 @@ package struct EditLog {
         let old = change.before.map { ObjectNode(key, value: $0.value) }
         let new = change.after.map { ObjectNode(key, value: $0.value) }
         let nodes = [old, new].compactMap { $0 }
-        guard selection.object != nil || !nodes.allSatisfy(\.isDerived) else { return }
+        guard selection.object != nil || !nodes.allSatisfy(Self.isRewritten) else { return }
 
-        let write: EditedObject.Write? =
-            switch (old?.isTerminating == false, new?.isTerminating == false) {
-            case (true, true): update(of: nodes[0], change)
-            case (false, true): creation(of: nodes[nodes.count - 1], change.after?.value ?? [])
-            case (true, false): isRoutine(nodes[0], change.before?.value ?? []) ? nil : .deletion
-            case (false, false): nil
-            }
-        guard let write else { return }
-        objects[key, default: EditedObject(key, first: change)].add(write, change)
+        switch (old?.isTerminating == false, new?.isTerminating == false) {
+        case (true, true): addUpdate(of: nodes[1], change)
+        case (false, true): addCreation(of: nodes[nodes.count - 1], change)
+        case (true, false): addDeletion(of: nodes[0], change)
+        case (false, false): return
+        }
         // The bad change may be that of a label, so any state can select the object.
-        if nodes.contains(where: isSelected) { objects[key]?.isSelected = true }
+        guard nodes.contains(where: isSelected) else { return }
+        objects[key]?.isSelected = true
+        doubtful[key]?.isSelected = true
+    }
+
+    /// Whether Kubernetes marks the object as one that it computes from others, so that no edit of it lasts.
+    private static func isRewritten(_ node: ObjectNode) -> Bool {
+        switch node.key.qualifiedResource {
+        case "pods": false
+        case "endpoints": node.metadata?.labels["endpoints.kubernetes.io/managed-by"] == "endpoint-controller"
+        default: node.isDerived
+        }
     }
 
     private mutating func noteAutoscaling(_ change: KeyChange, in namespace: String) {
@@ -76,15 +87,16 @@ package struct EditLog {
         autoscaled.insert([namespace] + ["kind", "name"].map { new.member("spec", "scaleTargetRef", $0)?.scalarText ?? "" })
     }
 
-    private func withoutAutoscaling(_ object: EditedObject) -> EditedObject {
-        guard let kind = ObjectMetadata(object.after ?? [])?.kind,
+    /// Marks a new object, and splits off the replicas of an autoscaled one.
+    private func withDoubts(_ object: EditedObject) -> [EditedObject] {
+        if !rules.isObjectNamed, creations[object.key] != nil { return [object.doubted(.newObject)] }
+        guard !rules.isObjectNamed || rules.managers.isEmpty, let kind = ObjectMetadata(object.after ?? [])?.kind,
             autoscaled.contains([object.key.namespace, kind, object.key.name]),
             // An autoscaler neither scales to zero, nor up from there.
             ObjectDecoder.decode(object.after ?? [])?.member("spec", "replicas")?.scalarText != "0"
-        else { return object }
-        var rest = object
-        rest.forget([FieldPath(steps: [.init("spec"), .init("replicas")])])
-        return rest
+        else { return [object] }
+        let (replicas, rest) = object.split(at: FieldPath(steps: [.init("spec"), .init("replicas")]))
+        return [rest, replicas.doubted(.controller)]
     }
 
     /// An object without a namespace may belong to a Helm release in the selected one.
@@ -99,42 +111,61 @@ package struct EditLog {
             || node.metadata == nil && ["", node.key.home].contains(selection.namespace)
     }
 
-    private mutating func update(of node: ObjectNode, _ change: KeyChange) -> EditedObject.Write? {
+    private mutating func addUpdate(of node: ObjectNode, _ change: KeyChange) {
+        let key = node.key
         let before = change.before?.value ?? []
         let after = change.after?.value ?? []
-        if ObjectSettings.isStatusUpdate(from: before, to: after) { return nil }
-        guard let old = ObjectSettings(before), let new = ObjectSettings(after) else { return .unreadable }
-        let fields = new.changes(from: old)
-        guard !fields.isEmpty else { return nil }
-        let writer = new.managedFields.writer(of: fields, after: old.managedFields)
-        // A removal has no manager. Usually a controller removes its own fields.
-        if isController(writer ?? (selection.object == nil ? old.managedFields.owner(of: fields) : nil), of: new) {
-            objects[node.key]?.addDerived(fields.map(\.place), in: new)
-            return nil
+        if ObjectSettings.isStatusUpdate(from: before, to: after) { return }
+        let empty = EditedObject(key, first: creations[key] ?? change)
+        guard let old = ObjectSettings(before), let new = ObjectSettings(after) else {
+            return objects[key, default: empty].add(.unreadable, change)
         }
-        return .update(from: old, to: new, fields: fields, manager: writer?.name)
+        let fields = new.changes(from: old)
+        guard !fields.isEmpty else { return }
+        let writer = new.managedFields.writer(of: fields, after: old.managedFields)?.name
+        let write = EditedObject.Write.update(from: old, to: new, fields: fields, manager: writer)
+        let verdict = rules.judgeUpdate(of: node, to: new, by: writer, lastOwner: old.managedFields.owner(of: fields)?.name)
+        if verdict == .edit {
+            objects[key, default: empty].add(write, change)
+        } else {
+            objects[key]?.addOtherWrite(to: fields.map(\.place), by: writer, in: new)
+        }
+        if verdict == .doubtful {
+            doubtful[key, default: empty.doubted(.controller)].add(write, change)
+        } else {
+            doubtful[key]?.addOtherWrite(to: fields.map(\.place), by: writer, in: new)
+        }
     }
 
-    private func creation(of node: ObjectNode, _ value: [UInt8]) -> EditedObject.Write? {
-        guard !isRoutine(node, value) else { return nil }
-        guard let object = ObjectSettings(value) else { return .creation(manager: nil) }
-        let managers = object.managedFields.managers
-        if selection.object == nil, !managers.isEmpty, managers.allSatisfy({ isController($0, of: object) }) { return nil }
-        return .creation(manager: managers.count == 1 ? managers[0].name : nil)
+    private mutating func addCreation(of node: ObjectNode, _ change: KeyChange) {
+        let key = node.key
+        let value = change.after?.value ?? []
+        let predecessor = objects[key]?.deletedValue
+        if predecessor == nil { creations[key] = creations[key] ?? change.withoutValues }
+        guard predecessor != nil || !isRoutine(node, value) else { return }
+        let managers = ObjectSettings(value)?.managedFields.managers ?? []
+        let creator = managers.count == 1 ? managers[0].name : nil
+        guard predecessor != nil || rules.includes(creator) else { return }
+        objects[key, default: EditedObject(key, first: change)].add(.creation(manager: creator), change)
+        // An undeleted object has its old UID.
+        guard let predecessor, ObjectMetadata(predecessor)?.uid != node.metadata?.uid else { return }
+        if !rules.continuesPredecessor(creator) { creations[key] = creations[key] ?? change.withoutValues }
+        if !rules.includes(creator) { objects[key]?.shareAllFields(with: creator) }
     }
 
-    /// Whether controllers create and delete the object.
+    private mutating func addDeletion(of node: ObjectNode, _ change: KeyChange) {
+        let key = node.key
+        doubtful[key] = nil
+        if objects[key] == nil, isRoutine(node, change.before?.value ?? []) {
+            creations[key] = nil
+        } else {
+            let first = creations[key] ?? change
+            objects[key, default: EditedObject(key, first: first)].add(.deletion, change)
+        }
+    }
+
+    /// Whether controllers create and delete the object in their ordinary work. `kube deleted` has the same rule.
     private func isRoutine(_ node: ObjectNode, _ value: [UInt8]) -> Bool {
-        guard selection.object == nil else { return false }
-        if !node.owners.isEmpty || node.service != nil || node.key.isNamespaceDefault { return true }
-        return node.isDisposable(ObjectDecoder.decode(value) ?? .null)
-    }
-
-    private func isController(_ manager: ManagedFields.Manager?, of object: ObjectSettings) -> Bool {
-        let name = manager?.name ?? ""
-        if Self.controllers.contains(where: { name.hasPrefix($0) }) { return true }
-        if selection.object != nil || name.hasPrefix("kubectl") || name == ObjectEdit.fieldManager { return false }
-        return !object.metadata.owners.isEmpty
-            || object.managedFields.managers.contains { $0.name == name && $0.subresource == "status" }
+        selection.object == nil && node.isDisposable(ObjectDecoder.decode(value) ?? .null)
     }
 }

@@ -1,6 +1,6 @@
 import History
 
-/// The sum of the writes that people and pipelines made to one key. It keeps two states, however many writes there are.
+/// The sum of the selected writes to one key. It keeps two states, however many writes there are.
 package struct EditedObject {
     enum Write {
         case creation(manager: String?)
@@ -8,6 +8,14 @@ package struct EditedObject {
         case deletion
         /// An update of a value that is encrypted or cannot be decoded.
         case unreadable
+    }
+
+    /// The reason why `kube revert` leaves the writes.
+    package enum Doubt {
+        /// A controller may have made them.
+        case controller
+        /// The object was created in the selected time, so they may be part of setting it up.
+        case newObject
     }
 
     package static let unknownManager = "unknown"
@@ -19,9 +27,10 @@ package struct EditedObject {
     package private(set) var deletion: KeyChange?
     package private(set) var firstEdit: KeyChange?
     package private(set) var isUnreadable = false
+    package private(set) var doubt: Doubt?
     var isSelected = false
 
-    /// The state before the first edit, with what controllers have written since.
+    /// The state before the first edit, with what other writes have put into unedited fields since.
     private(set) var before: ObjectSettings?
     /// The stored value after the last edit.
     private(set) var after: [UInt8]?
@@ -29,7 +38,11 @@ package struct EditedObject {
     private(set) var writes: [FieldPath: [String: UInt64]] = [:]
     /// For each claim that an edit added or removed, whether it existed at first.
     private(set) var earlierClaims: [ManagedFields.Claim: Bool] = [:]
-    private var deletedValue: [UInt8]?
+    /// The edited fields to which another write has given a value of its own, each with the manager of that write.
+    private(set) var sharedFields: [FieldPath: String] = [:]
+    /// The fields whose first write was that of a revert, so that their earlier values are the bad ones.
+    private(set) var repairedFields: Set<FieldPath> = []
+    private(set) var deletedValue: [UInt8]?
 
     init(_ key: ObjectKey, first: KeyChange) {
         self.key = key
@@ -50,6 +63,7 @@ package struct EditedObject {
             firstEdit = firstEdit ?? change.withoutValues
             before = before ?? old
             after = change.after?.value
+            if manager == ObjectEdit.fieldManager { repairedFields.formUnion(unedited(fields.map(\.place))) }
             for field in fields { writes[field.place, default: [:]][manager ?? Self.unknownManager] = change.index }
             if fields.count == FieldChange.maxCount { isUnreadable = true }
             let claims = old.managedFields.claims
@@ -63,15 +77,43 @@ package struct EditedObject {
         }
     }
 
-    /// A controller has overwritten these fields, as an autoscaler does, so nothing is left of their edits.
-    mutating func forget(_ places: [FieldPath]) { for place in places { writes[place] = nil } }
-
-    /// Notes a controller's write. A later edit of its fields goes back to these values, such as a renewed certificate.
-    mutating func addDerived(_ places: [FieldPath], in state: ObjectSettings) {
-        forget(places)
-        let unedited = places.filter { place in !writes.keys.contains { $0.overlaps(place) } }
-        before = before?.adopting(unedited, from: state)
+    /// Notes a write that is not selected. A later edit of its fields goes back to these values, such as a renewed certificate.
+    mutating func addOtherWrite(to places: [FieldPath], by manager: String?, in state: ObjectSettings) {
+        guard let earlier = before else { return }
+        for edited in writes.keys where places.contains(where: { $0.overlaps(edited) }) {
+            let isBack = edited.value(in: state.tree) == edited.value(in: earlier.tree)
+            sharedFields[edited] = isBack ? nil : manager ?? Self.unknownManager
+        }
+        before = earlier.adopting(unedited(places), from: state)
     }
+
+    /// Notes that a write that is not selected has replaced the whole object.
+    mutating func shareAllFields(with manager: String?) { sharedFields[FieldPath()] = manager ?? Self.unknownManager }
+
+    private func unedited(_ places: [FieldPath]) -> [FieldPath] {
+        places.filter { place in !writes.keys.contains { $0.overlaps(place) } }
+    }
+
+    func doubted(_ doubt: Doubt) -> EditedObject {
+        var copy = self
+        copy.doubt = doubt
+        return copy
+    }
+
+    /// Separates the edits of one field from all other writes.
+    func split(at place: FieldPath) -> (field: EditedObject, rest: EditedObject) {
+        var field = EditedObject(key, first: first)
+        var rest = self
+        guard isEdited, let own = rest.writes.removeValue(forKey: place) else { return (field, rest) }
+        field.firstEdit = firstEdit
+        field.before = before
+        field.after = after
+        field.writes = [place: own]
+        return (field, rest)
+    }
+
+    /// The managers of the edits, sorted. They are not escaped.
+    package var managers: [String] { Set(writes.values.flatMap(\.keys)).sorted() }
 
     /// Whether an object that still exists was edited. `ObjectEdit` has the fields, if they can be compared.
     package var isEdited: Bool { deletion == nil && (isUnreadable || !writes.isEmpty) }

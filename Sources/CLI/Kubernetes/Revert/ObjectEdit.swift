@@ -17,11 +17,17 @@ package struct ObjectEdit {
         package let managers: JSONValue?
         /// Changes nothing, and fails unless the values are back.
         package let check: JSONValue
+        /// The fields that `values` sets, and the object before and after that.
+        let pending: [FieldPath]
+        let present: JSONValue
+        let reverted: JSONValue
     }
 
     package enum Conflict: Error, Equatable {
         case deleted, replaced, unreadable
         case changedAgain(path: String)
+        /// Reverting the field would also undo a write that is not selected.
+        case shared(path: String, manager: String)
     }
 
     package static let fieldManager = "etclite-revert"
@@ -40,8 +46,12 @@ package struct ObjectEdit {
         }
     }
 
-    /// Whether the last write of a field was that of an earlier revert.
-    package var undoesRevert: Bool { allFields.contains { $0.managers.last == Self.fieldManager } }
+    /// Whether the first or the last write of a field was that of an earlier revert.
+    package var undoesRevert: Bool {
+        allFields.contains { field in
+            field.managers.last == Self.fieldManager || object.repairedFields.contains { $0.overlaps(field.change.place) }
+        }
+    }
 
     var isByHelm: Bool { allFields.contains { $0.managers.contains { $0.contains("helm") } } }
 
@@ -84,18 +94,26 @@ package struct ObjectEdit {
             guard now == place.value(in: after.tree), place.parent.value(in: present.tree) != nil else {
                 throw .changedAgain(path: field.change.path)
             }
+            if let manager = object.sharedFields.filter({ $0.key.overlaps(place) }).values.min() {
+                throw .shared(path: field.change.path, manager: manager)
+            }
             pending.append(place)
         }
 
+        let isHalfDone = present.managedFields.managers.contains { $0.name == Self.fieldManager }
         var values = JSONPatch(requiring: pending, asIn: present.whole)
         let reverted = values.restore(pending, in: present.whole, to: before.target(over: present))
+        if present.managedFields.managers.isEmpty {
+            values.add(.array([mark]), at: "/metadata/managedFields")
+        } else if !isHalfDone {
+            values.add(mark, at: "/metadata/managedFields/-")
+        }
         let check = JSONPatch(requiring: places, asIn: reverted)
         var managers = check
         managers.add(earlierManagers(present.managedFields), at: "/metadata/managedFields")
-        let isHalfDone = present.managedFields.managers.contains { $0.name == Self.fieldManager }
         return Patches(
             values: pending.isEmpty ? nil : values.document, managers: !pending.isEmpty || isHalfDone ? managers.document : nil,
-            check: check.document)
+            check: check.document, pending: pending, present: present.whole, reverted: reverted)
     }
 
     /// The manager that has the edited fields in this stored value. It is not escaped.
@@ -103,8 +121,21 @@ package struct ObjectEdit {
         ObjectSettings(value)?.managedFields.owner(of: allFields.map(\.change))?.name
     }
 
+    /// An entry of `managedFields` that marks a write as a revert's. Kubernetes notes no manager for a patch that only removes fields.
+    ///
+    /// It claims an annotation that does not exist. A real one would be copied to the ReplicaSets of a Deployment, and stay there.
+    private var mark: JSONValue {
+        let manager = ManagedFields.Manager(
+            name: Self.fieldManager, operation: "Update", apiVersion: after.apiVersion, subresource: "")
+        let path = ["f:metadata", "f:annotations", "f:" + Self.fieldManager].map { Array($0.utf8) }
+        return ManagedFields(of: .null).list(with: [ManagedFields.Claim(manager: manager, path: path)]).elements[0]
+    }
+
     private func earlierManagers(_ present: ManagedFields) -> JSONValue {
+        // The first patch takes a field also from a manager that had it both before and after the edits.
+        let taken = Set(present.claims.filter { $0.manager.name == Self.fieldManager }.map(\.path))
         let claims = present.claims.union(object.earlierClaims.keys)
+            .union(after.managedFields.claims.filter { taken.contains($0.path) })
         return present.list(with: claims.filter { object.earlierClaims[$0] != false && $0.manager.name != Self.fieldManager })
     }
 }

@@ -9,6 +9,11 @@ struct ObjectSettings {
         "kubectl.kubernetes.io/restartedAt",
     ]
 
+    /// The taints that follow a Node's state. Others with these prefixes, such as `out-of-service`, are set by people.
+    private static let systemTaints: [String] =
+        ["not-ready", "unreachable", "unschedulable", "memory-pressure", "disk-pressure", "pid-pressure", "network-unavailable"]
+        .map { "node.kubernetes.io/" + $0 } + ["uninitialized", "shutdown"].map { "node.cloudprovider.kubernetes.io/" + $0 }
+
     /// The protobuf numbers of `metadata` in an object, and of `managedFields` in that.
     private static let metadataField = 1
     private static let managedFieldsField = 17
@@ -90,11 +95,7 @@ struct ObjectSettings {
         return whole.setting("spec", to: whole.member("spec")?.setting("taints", to: taints.isEmpty ? nil : .array(taints)))
     }
 
-    /// These follow the Node's conditions, and the first one has no manager.
-    private static func isSystemTaint(_ taint: JSONValue) -> Bool {
-        let key = taint.member("key")?.scalarText ?? ""
-        return key.hasPrefix("node.kubernetes.io/") || key.hasPrefix("node.cloudprovider.kubernetes.io/")
-    }
+    private static func isSystemTaint(_ taint: JSONValue) -> Bool { systemTaints.contains(taint.member("key")?.scalarText ?? "") }
 
     /// Both maps always exist, so that the first label is a field of its own and not a new map, which others may add to.
     private static func addingMaps(of metadata: JSONValue?, to base: JSONValue) -> JSONValue {
