@@ -188,20 +188,32 @@ def autoscaled(shop):
     shop.kubectl("autoscale deployment/web --min 2 --max 2")
     wait_until("the autoscaler has acted", lambda: shop.kubectl("get hpa web -o jsonpath={.status.lastScaleTime}"))
     shop.kubectl("set image deployment/web web=localhost/missing:1")
-    assert "replicas" not in shop.changed() + shop.revert("--wait 2s deployment web")
+    assert "a controller may have written it" in shop.changed()
+    assert "left  deployments web" in shop.revert("--wait 2s deployment web")
     shop.kubectl("scale deployment/web --current-replicas 2 --replicas 0")
-    assert "replicas" in shop.changed()
+    assert "-> 0  (by" in shop.changed() and "replicas: 0 -> " in shop.revert("--dry-run")
     shop.kubectl("delete hpa web")
     shop.kubectl("scale deployment/web --replicas 1")
 
 
 def rejected_by_validation(shop):
     shop.kubectl("create secret generic sealed --from-literal password=hunter1")
+    shop.mark()
     shop.kubectl("patch secret sealed -p '{\"immutable\": true, \"stringData\": {\"password\": \"hunter2\"}}'")
     shop.set_mode()
     assert "field is immutable" in shop.revert("--dry-run")
     assert "rejected  secrets sealed" in shop.revert(status=1)
     shop.kubectl("delete secret sealed")
+
+
+def pruned_configmap(shop):
+    shop.kubectl("create configmap next --from-literal mode=bad")
+    shop.kubectl("patch deployment web --type json -p '[{op: add, path: /spec/template/spec/containers/0/envFrom/0/configMapRef/name, value: next}]'")
+    shop.kubectl("delete configmap settings")
+    undelete = shop.revert(status=1).split("First create that, or run:")[1].splitlines()[1]
+    shop.run(undelete + " --wait 2s")
+    shop.revert()
+    shop.kubectl("delete configmap next")
 
 
 def helm_upgrade(shop):
@@ -213,7 +225,7 @@ def helm_upgrade(shop):
 
 
 SCENARIOS = [from_history, from_recording, without_kubectl, against_a_controller, pod_with_bad_variable, autoscaled,
-             rejected_by_validation, helm_upgrade]
+             rejected_by_validation, pruned_configmap, helm_upgrade]
 
 
 def main(artifacts, *names):
