@@ -1,4 +1,5 @@
 import Foundation
+import SQLite
 import Testing
 
 @Suite("The Raft log in a separate directory", .blocking)
@@ -80,6 +81,29 @@ struct WALDirectoryTests {
         try run(data, wal, expecting: ["/a"], writing: "/b")
         Files.remove(data)
         try expectRejection(data, wal, "to set its log aside")
+    }
+
+    @Test("A lock that any reader can take on the WAL directory keeps no member out", arguments: [LOCK_SH, LOCK_EX])
+    func strangersLockIsIgnored(mode: Int32) throws {
+        try run(data, wal, writing: "/a")
+        let stranger = open(wal, O_RDONLY | O_CLOEXEC)
+        defer { close(stranger) }
+        try #require(flock(stranger, mode | LOCK_NB) == 0)
+        try run(data, wal, expecting: ["/a"], writing: "/b")
+    }
+
+    @Test("A member and one of 1.1, which locks only the directory, exclude each other")
+    func earlierReleaseIsExcluded() throws {
+        let server = try Server(data, flags: flags(wal))
+        let earlier = open(wal, O_RDONLY | O_CLOEXEC)
+        defer { close(earlier) }
+        #expect(flock(earlier, LOCK_EX | LOCK_NB) != 0)
+        server.kill()
+        try #require(flock(earlier, LOCK_EX | LOCK_NB) == 0)
+        let log = try Connection(wal + "/log.db", as: .reader)
+        defer { log.close() }
+        _ = try log.integer("SELECT count(*) FROM log")
+        try expectRejection(data, wal, "is in use")
     }
 
     @Test("The WAL of an etcd stops a new member, and is left alone by an existing one")

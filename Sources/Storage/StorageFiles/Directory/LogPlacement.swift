@@ -9,7 +9,7 @@ final class LogPlacement {
     private unowned let directory: DataDirectory
     /// `member/`, as a place for the log.
     private let member: WALDirectory
-    private var lockDescriptor: Int32 = -1
+    private var lock: WALDirectoryLock?
     /// The directory from which the log was moved, if it was.
     private(set) var previousDirectory: String?
 
@@ -27,20 +27,18 @@ final class LogPlacement {
         let recorded = WALDirectory(path: directory.logDirectory)
         if let target, let token = directory.walLink?.token, target.owner?.token == token {
             try target.requireLog(of: directory, token: token)
-            lockDescriptor = try target.lock()
+            lock = try WALDirectoryLock(target, for: directory)
             try requireCurrent(target, insteadOf: recorded, token: token)
             try finishMove(to: target)
             try pair(with: target, token: token)
         } else {
             try directory.requireOwnLog()
-            let sourceLock = try recorded.lock()
-            defer { close(sourceLock) }
+            let sourceLock = try WALDirectoryLock(recorded, for: directory)
+            defer { withExtendedLifetime(sourceLock) {} }
             try finishMove(to: recorded)
             try move(from: recorded, to: target)
         }
     }
-
-    deinit { if lockDescriptor >= 0 { close(lockDescriptor) } }
 
     /// Rejects a copy of the WAL directory that is older than the directory in use. It would lack votes and entries.
     private func requireCurrent(_ copy: WALDirectory, insteadOf recorded: WALDirectory, token: String) throws(StorageError) {
@@ -65,7 +63,7 @@ final class LogPlacement {
                 try FileOperations.makeDurableDirectory(target.path)
                 FileOperations.copyPermissions(from: directory.member, to: target.path)
             }
-            lockDescriptor = try target.lock()
+            lock = try WALDirectoryLock(target, for: directory)
             // Another member may have come first.
             try target.requireVacant(for: directory)
             let token = String(UInt64.random(in: 1 << 60...UInt64.max), radix: 16)
@@ -166,7 +164,7 @@ extension DataDirectory {
     }
 
     /// Gives a file the owner of `member/`, whose server could not open it if root has created it.
-    fileprivate func shareAsMember(_ file: String) {
+    func shareAsMember(_ file: String) {
         var status = stat()
         guard stat(member, &status) == 0 else { return }
         FileOperations.setOwner(of: file, like: status)

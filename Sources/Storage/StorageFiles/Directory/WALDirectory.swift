@@ -6,6 +6,7 @@ import OperatorText
 ///     <wal-dir>/
 ///     ├── log.db  (-wal), log.db.end     as in `member/` otherwise
 ///     ├── log.db.owner                   the data directory that the log belongs to (`DirectoryLink`)
+///     ├── log.db.lock                    held while a server runs (`WALDirectoryLock`)
 ///     ├── log.db.incoming                a log that is being moved here (`LogPlacement`)
 ///     └── log.db.reserve                 space for starting on a full disk (`BallastFile`)
 package struct WALDirectory {
@@ -16,6 +17,7 @@ package struct WALDirectory {
     var log: String { path + "/log.db" }
     package var incomingLog: String { log + ".incoming" }
     var ballastFile: String { log + ".reserve" }
+    var lockFile: String { log + ".lock" }
     var ownerFile: String { log + ".owner" }
     var owner: DirectoryLink? { DirectoryLink(file: ownerFile) }
 
@@ -73,24 +75,13 @@ package struct WALDirectory {
 
     func isOwned(by directory: DataDirectory) -> Bool { owner.map { FileOperations.isSame($0.path, directory.path) } ?? false }
 
-    /// Returns a descriptor that holds the lock until it is closed.
-    func lock() throws(StorageError) -> Int32 {
-        let descriptor = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        if descriptor >= 0, access(path, W_OK) == 0, flock(descriptor, LOCK_EX | LOCK_NB) == 0 { return descriptor }
-        let code = errno
-        if descriptor >= 0 { close(descriptor) }
-        throw .rejected(
-            code == EWOULDBLOCK
-                ? "WAL directory \(path) is in use; give each member its own --wal-dir. To find the process, run: fuser -v \(quoted)"
-                : "cannot write to WAL directory \(path): \(FileOperations.errorText(code)). To see why, run: namei -l \(quoted)")
-    }
-
     /// Removes the log. `log.db` goes first, so that it never exists without its WAL.
     func removeLog() throws(StorageError) {
         guard FileOperations.names(in: path).contains(where: { $0.hasPrefix("log.db") }) else { return }
         try FileOperations.remove(log)
         try FileOperations.synchronize(path)
         try removeCompanions()
+        try FileOperations.remove(lockFile)
     }
 
     func removeCompanions() throws(StorageError) {
