@@ -27,13 +27,17 @@ package struct UnclearTime: Equatable, Codable, Sendable {
 /// Resolves a time to a log index, for all commands and sources. See "Naming a moment" in docs/history.md.
 ///
 /// A step does not tell since when the clock was wrong. The entries are therefore read twice: with their recorded times, and with
-/// the later steps added. A time is accepted if the clock passes it once, at the same entry, in both readings.
+/// the later steps added. A time is accepted if the clock passes it once, at the same entry, in all readings. Each reading corrects
+/// the times between a step and its reversal (`ClockExcursion`), which would otherwise spoil every time that the clock jumped over.
 package struct TimeSearch {
+    /// An amount to add to the times of some entries.
+    private typealias Correction = (indexes: Range<UInt64>, size: Int128)
+
     private static let second: Int128 = 1_000_000_000
     /// A proposal keeps its time while it waits for a leader, so entries may be out of order by this much without a step.
     private static let maxDisorder = 10 * second
     /// Steps that add up to less, such as a leap second, cast no doubt.
-    private static let minCorrection = 2 * second
+    static let minCorrection = 2 * second
     /// How long a clock is suspected of having been wrong before a step. Without a bound, one step would spoil a whole archive.
     package static let maxDoubt = 86_400 * second
     /// How long after its last entry an archive or a backup is taken to be current.
@@ -42,10 +46,16 @@ package struct TimeSearch {
 
     private let time: Int128
     private let steps: [ClockStep]
+    private let corrections: [Correction]
     /// The states at which the clock passed `time`; nil for one that is not retained.
     private var crossings: [UInt64?] = []
     /// The latest time since the last crossing; nil while the clock is before `time`.
     private var peak: Int128?
+    private var lastTime: Int128?
+    /// The distance between the times on both sides of the last crossing.
+    private var rise: Int128 = 0
+    /// The distance by which the clock has fallen back since; nil if it has not, or if no step is recorded that explains it.
+    private var fall: Int128?
     private var hasEarlierEntry = false
     /// Whether a window starts with keys whose changes have no record, as after an import.
     private var hasUnrecordedPast = false
@@ -59,13 +69,20 @@ package struct TimeSearch {
         at time: Int64, steps: [ClockStep], last: UInt64, scan: (inout TimeSearch) throws(HistoryError) -> Void
     ) throws(HistoryError) -> UInt64? {
         guard time < .max else { return last }
-        var readings = [TimeSearch(Int128(time), [])]
-        try scan(&readings[0])
-        let doubts = steps.filter(readings[0].isInDoubt)
-        if !doubts.isEmpty {
-            readings.append(TimeSearch(Int128(time), doubts))
-            try scan(&readings[1])
+        let excursions = ClockExcursion.all(in: steps, notShowing: time)
+        var readings: [TimeSearch] = []
+        func read(with corrections: [Correction]) throws(HistoryError) {
+            var search = TimeSearch(Int128(time), steps, corrections)
+            try scan(&search)
+            readings.append(search)
         }
+        let reversals: [Correction] = excursions.map { ($0.indexes, Int128($0.reversal.size)) }
+        try read(with: reversals)
+        if !excursions.allSatisfy(\.isExact) { try read(with: excursions.map { ($0.indexes, -Int128($0.start.size)) }) }
+        let paired = Set(excursions.flatMap { [$0.start.index, $0.reversal.index] })
+        let doubts: [Correction] = steps.filter { !paired.contains($0.index) && readings[0].isInDoubt($0) }
+            .map { (0..<$0.index, Int128($0.size)) }
+        if !doubts.isEmpty { try read(with: reversals + doubts) }
         var (found, hasEarlierEntry) = ([UInt64?](), false)
         for var search in readings {
             if search.peak == nil { search.crossings.append(last) }
@@ -95,7 +112,11 @@ package struct TimeSearch {
         throw .unclearTime(UnclearTime(.pastEnd, choices: [end.index]))
     }
 
-    private init(_ time: Int128, _ steps: [ClockStep]) { (self.time, self.steps) = (time, steps) }
+    private init(_ time: Int128, _ steps: [ClockStep], _ corrections: [Correction]) {
+        self.time = time
+        self.steps = steps
+        self.corrections = corrections
+    }
 
     /// An entry that precedes a step but is dated after it had the wrong time, however long ago that was.
     private func isInDoubt(_ step: ClockStep) -> Bool {
@@ -123,19 +144,42 @@ package struct TimeSearch {
     private mutating func add(_ index: UInt64, _ recorded: Int64, previous: UInt64?) {
         guard recorded != 0 else { return }
         let entryTime = corrected(recorded, at: index)
+        defer { lastTime = entryTime }
         if entryTime > time {
             if firstLaterEntry == nil { firstLaterEntry = (index, entryTime) }
-            if peak == nil { crossings.append(previous) }
+            if peak == nil { addCrossing(after: previous, to: (index, entryTime)) }
             peak = max(peak ?? entryTime, entryTime)
         } else if peak.map({ $0 - entryTime > Self.maxDisorder }) ?? true {
-            (peak, hasEarlierEntry) = (nil, true)
+            if let peak, let first = steps.first, first.index <= index { fall = peak - entryTime }
+            peak = nil
+            hasEarlierEntry = true
         }
     }
 
+    /// Of two crossings with a fall between them, drops the one that is only a jump as large as that fall.
+    ///
+    /// No step tells of such a jump if a member starts with a clock that is ahead, which looks like a downtime, or if an entry was
+    /// proposed just before a step and logged after it.
+    private mutating func addCrossing(after previous: UInt64?, to entry: (index: UInt64, time: Int128)) {
+        // Before the first entry the clock may have shown anything, whereas it ran on during a gap.
+        let newRise = lastTime.map { previous == nil ? 0 : entry.time - $0 } ?? .max
+        let minJump = fall.map { $0 - ClockExcursion.tolerance(of: $0) }
+        fall = nil
+        if let minJump {
+            if newRise >= minJump, rise < minJump { return }
+            if rise >= minJump, newRise < minJump {
+                crossings.removeLast()
+                if crossings.isEmpty { firstLaterEntry = entry }
+            }
+        }
+        crossings.append(previous)
+        rise = newRise
+    }
+
     private func corrected(_ recorded: Int64, at index: UInt64) -> Int128 {
-        var correction: Int128 = 0
-        for step in steps where step.index > index { correction += Int128(step.size) }
-        return Int128(recorded) + (abs(correction) < Self.minCorrection ? 0 : correction)
+        var total: Int128 = 0
+        for correction in corrections where correction.indexes.contains(index) { total += correction.size }
+        return Int128(recorded) + (abs(total) < Self.minCorrection ? 0 : total)
     }
 }
 
@@ -144,5 +188,11 @@ extension HistoryError {
     package var initialIndex: UInt64? {
         guard case .unclearTime(let unclear) = self, unclear.reason == .beforeFirstEntry else { return nil }
         return unclear.choices.first
+    }
+
+    /// The states that an ambiguous time may mean, in ascending order. A listing that spans them all omits nothing.
+    package var ambiguousIndexes: [UInt64] {
+        guard case .unclearTime(let unclear) = self, unclear.reason == .ambiguous else { return [] }
+        return unclear.choices
     }
 }

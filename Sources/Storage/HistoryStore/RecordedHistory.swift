@@ -171,7 +171,8 @@ package final class RecordedHistory {
         return found
     }
 
-    private func clockSteps() throws(HistoryError) -> [ClockStep] {
+    /// The recorded steps of the time of day, in the order of the log.
+    package func clockSteps() throws(HistoryError) -> [ClockStep] {
         var steps: [ClockStep] = []
         for part in parts where part.segment.header.hasClockSteps {
             steps += try read(part) { (segment) throws(StorageError) in try segment.clockSteps(after: part.start, upTo: part.end)

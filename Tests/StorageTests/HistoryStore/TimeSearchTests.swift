@@ -46,6 +46,34 @@ struct TimeSearchTests {
         #expect(resolve(105, in: [100, 110, 9000], steps: [3: 60]) == "1")
     }
 
+    @Test func timesBetweenAStepAndItsReversalAreCorrected() {
+        let (times, steps): ([Int64], [Int: Int64]) = ([100, 9110, 9120, 130, 140, 150], [2: 9000, 4: -9000])
+        #expect([105, 115, 145, 200].map { resolve($0, in: times, steps: steps) } == ["1", "2", "5", "6"])
+        #expect(resolve(9115, in: times, steps: steps).hasPrefix("ambiguous"))
+    }
+
+    @Test func bootWithAnOldClockSpoilsNoEarlierTime() {
+        // The first step is shorter by the ten minutes for which the member was down.
+        let times: [Int64] = [8000, 8500, 9000, 10, 11, 9012, 9020]
+        #expect([8200, 8700, 9015].map { resolve($0, in: times, steps: [4: -8990, 6: 9000]) } == ["1", "2", "6"])
+    }
+
+    @Test func bootWithAClockThatIsAheadSpoilsNoLaterTime() {
+        #expect(resolve(145, in: [100, 9110, 9120, 130, 140, 150], steps: [4: -9000]) == "5")
+        #expect(resolve(145, in: [9110, 9120, 130, 140, 150], steps: [3: -9000]) == "4")
+        // Until the clock has passed the time again, the step may be the error.
+        #expect(resolve(200, in: [100, 9110, 9120, 130, 140, 150], steps: [4: -9000]) == "ambiguous [1, 6]")
+    }
+
+    @Test func entryThatWasProposedBeforeAStepAndLoggedAfterItSpoilsNothing() {
+        let times: [Int64] = [90, 100, 9110, 110, 9120, 130, 9130, 131, 140, 150]
+        #expect([95, 145].map { resolve($0, in: times, steps: [3: 9000, 6: -9000]) } == ["1", "9"])
+    }
+
+    @Test func smallStepsThatLieDaysApartAreNoExcursion() {
+        #expect(resolve(107, in: [100, 110, 2990, 3001, 9000, 9001], steps: [2: 5, 6: -5]) == "1")
+    }
+
     @Test func longPauseBetweenSegmentsCountsAsAShortOne() {
         let modified: [Int64] = [100, 105, 5000, 99_999]
         let ages = SegmentAges(modified: modified, now: 9000, maxPause: 10)

@@ -63,8 +63,8 @@ struct TimelineQueries {
 
 /// Divides a retained window into intervals of equal duration, without reading every entry.
 ///
-/// The entries stay in the order of the log. The duration is summed between samples, so a clock that was set back takes the width
-/// from only one stretch between two samples. Entries without a time have no width either.
+/// The entries stay in the order of the log. The duration is summed between samples, and a stretch between two samples in which the
+/// clock was set has no width. Entries without a time have no width either.
 struct TimeAxis {
     /// A time, which is 0 if unknown, and the last entry up to it.
     typealias Point = (index: UInt64, time: Int64)
@@ -87,7 +87,10 @@ struct TimeAxis {
             let index = firstTimed + UInt64(UInt128(end - firstTimed) * number / Self.samples)
             if index != samples.last?.index { samples.append((index, try time(at: index))) }
         }
-        let stretches = zip(samples, samples.dropFirst()).filter { 0 < $0.time && $0.time < $1.time }
+        let steps = try history.clockSteps().map(\.index)
+        let stretches = zip(samples, samples.dropFirst()).filter { first, last in
+            0 < first.time && first.time < last.time && !steps.contains { first.index < $0 && $0 <= last.index }
+        }
         let total = stretches.reduce(Int128(0)) { $0 + Int128($1.1.time - $1.0.time) }
         var (bounds, elapsed): ([Point], Int128) = ([(start, samples[0].time)], 0)
         for (first, last) in stretches {

@@ -36,7 +36,7 @@ package struct ArchivePruning: Sendable {
         }
         guard let newest = expired.first else { return }
         // The time of a base says nothing about the files before it if a clock was wrong, or an old data directory was put back.
-        let young = try Self.firstFile(before: newest, of: timeline, laterThan: limit)
+        let young = try Self.firstFile(before: newest, of: timeline, laterThan: limit, end: end.time)
         if let base = expired.first(where: { young?.file.precedes($0) != true }) {
             files = timeline.listed.filter { $0.precedes(base) }.sorted {
                 ($0.isBase ? 0 : 1, $0.end) < ($1.isBase ? 0 : 1, $1.end)
@@ -63,12 +63,21 @@ package struct ArchivePruning: Sendable {
     }
 
     /// The first file before `base` whose own newest time is after `limit`. A corrupt file restores nothing, and does not count.
-    private static func firstFile(before base: HistoryPosition, of timeline: ArchivedTimeline, laterThan limit: Int128)
+    ///
+    /// - Parameter end: The time of the last entry. A file that is dated later counts by the time to which the clock was then set.
+    private static func firstFile(
+        before base: HistoryPosition, of timeline: ArchivedTimeline, laterThan limit: Int128, end: Int64
+    )
         throws(StorageError) -> (file: HistoryFile, time: Int64)?
     {
+        var corrected: UInt64 = 0
         for file in timeline.listed.sorted(by: { ($0.end, $0.start) < ($1.end, $1.start) }) where file.precedes(base) {
             let time =
                 if file.isBase { try timeline.position(at: file.start)?.time } else { try timeline.header(of: file)?.maxTime }
+            if let time, time > end {
+                if file.end > corrected { corrected = try correction(of: file, before: base, of: timeline, upTo: limit) ?? 0 }
+                if file.end <= corrected { continue }
+            }
             if let time, time > limit { return (file, time) }
             guard time == nil, let error = timeline.failures[file], !error.isCorruption else { continue }
             // Another member may have pruned it meanwhile.
@@ -77,6 +86,19 @@ package struct ArchivePruning: Sendable {
                     "nothing was removed from \(timeline.path), because the age of \(file.name) is unknown: \(error). "
                         + "Fix that, or move the file out of the archive")
             }
+        }
+        return nil
+    }
+
+    /// The end of the segment that continues `file` without a gap, and records that the clock was set back to `limit` or earlier.
+    private static func correction(
+        of file: HistoryFile, before base: HistoryPosition, of timeline: ArchivedTimeline, upTo limit: Int128
+    ) throws(StorageError) -> UInt64? {
+        for next in timeline.files where !next.isBase && next.end >= file.end && next.precedes(base) {
+            guard let header = try timeline.header(of: next), header.end.position.time <= limit else { continue }
+            guard header.hasClockSteps else { return nil }
+            let windows = try timeline.open(file.start...next.end, withBases: false).windows
+            return windows.contains { $0.contains(file.start) && $0.contains(next.end) } ? next.end : nil
         }
         return nil
     }
