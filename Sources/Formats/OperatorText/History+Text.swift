@@ -41,6 +41,13 @@ extension UnclearTime {
         return problem + (choices.isEmpty ? "" : ". It may mean \(names)")
             + "; run the history command without a time, and name an index instead"
     }
+
+    /// The note for a listing that is widened to all that an ambiguous time may mean.
+    package static func widenedListingNote(index: UInt64, isStart: Bool) -> String {
+        "that time is ambiguous, because the cluster's clock was set; "
+            + (isStart ? "starting after index \(index), the earliest" : "ending at index \(index), the latest")
+            + " retained state that it may mean. To be exact, name an index"
+    }
 }
 
 extension HistoryError {

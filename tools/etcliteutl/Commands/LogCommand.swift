@@ -71,7 +71,12 @@ struct LogCommand: ParsableCommand {
         if case .index(let index) = moment { return index }
         let view = try StoreView(
             source, timeline: timeline, scope: .changes(from: nil, to: nil), progress: common.progressReporter())
-        return try view.index(at: moment, in: revisions.space)
+        do { return try view.index(at: moment, in: revisions.space) } catch {
+            // Only the end of the listing comes here as a time.
+            guard let latest = error.ambiguousIndexes.last else { throw error }
+            Output.note(UnclearTime.widenedListingNote(index: latest, isStart: false))
+            return latest
+        }
     }
 
     private func format(_ line: LogListing.Line) -> String {

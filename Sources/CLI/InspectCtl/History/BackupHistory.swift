@@ -22,6 +22,8 @@ final class BackupHistory: HistorySource {
 
     func refresh() {}
 
+    func note(_ text: String) { backup.note(text) }
+
     func allWindows() -> [RetainedWindow] { [RetainedWindow(start: start, end: now)] }
 
     func position(at moment: Moment) throws -> HistoryPosition {

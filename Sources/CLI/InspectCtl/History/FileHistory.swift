@@ -22,12 +22,14 @@ final class FileHistory: HistorySource {
 
     let path: String
     private let timeline: String?
+    private let source: FileSource
     private var windows: [RetainedWindow]
     /// Nil while paused.
     private var openView: StoreView?
 
     init(_ view: StoreView, of source: FileSource, space: KeySpace) throws {
         self.space = space
+        self.source = source
         path = source.path
         timeline = source.timeline
         now = try view.current()
@@ -99,6 +101,8 @@ final class FileHistory: HistorySource {
     }
 
     func pause() { if isDirectory { openView = nil } }
+
+    func note(_ text: String) { source.note(text) }
 
     func allWindows() -> [RetainedWindow] { windows }
 

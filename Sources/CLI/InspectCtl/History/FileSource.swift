@@ -25,7 +25,7 @@ package struct FileSource {
         self.errorLine = errorLine
     }
 
-    private func note(_ text: String) { errorLine("note: " + SafeText.printable(text)) }
+    func note(_ text: String) { errorLine("note: " + SafeText.printable(text)) }
 
     /// Opens the files, and reports what a result will omit.
     func open(_ scope: StoreView.Scope) throws -> StoreView {

@@ -130,6 +130,8 @@ final class HistoryClient: HistorySource {
         guard !windows.isEmpty, members.allSatisfy(\.status.problems.isEmpty) else { throw notRetained() }
     }
 
+    func note(_ text: String) { console.errorLine("note: " + text) }
+
     func printProblems() {
         for problem in problems { console.errorLine("Warning: " + SafeText.printable(problem)) }
         problems = []

@@ -2,6 +2,7 @@ import Ctl
 import FoundationEssentials
 import GoCompat
 import History
+import OperatorText
 import Presentation
 import Recovery
 
@@ -34,6 +35,8 @@ protocol HistorySource: AnyObject {
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) async throws -> DifferencePage
     /// Advances `now`, if the source grows.
     func refresh() async throws
+    /// Prints a note for the operator.
+    func note(_ text: String)
 
     /// Closes the files of a running directory, whose WAL grows while they are open. Call it before waiting; a query reopens them.
     func pause()
@@ -52,11 +55,31 @@ extension HistorySource {
         return time > max(now.time, Int64(Date().timeIntervalSince1970 * 1e9))
     }
 
-    /// Resolves the moment after which changes are listed, which may be before the first entry.
+    /// Resolves the moment after which changes are listed, which may be before the first entry. An ambiguous time gives its
+    /// earliest meaning, so that the listing omits nothing.
     func index(since moment: Moment) async throws -> UInt64 {
         do { return try await position(at: moment).index } catch let error as HistoryError {
-            guard let index = error.initialIndex else { throw error }
-            return index
+            if let index = error.initialIndex { return index }
+            guard let earliest = error.ambiguousIndexes.first else { throw error }
+            note(UnclearTime.widenedListingNote(index: earliest, isStart: true))
+            return min(earliest, now.index)
+        }
+    }
+
+    /// Resolves the moment up to which changes are listed. An ambiguous time gives its latest meaning.
+    func index(until moment: Moment) async throws -> UInt64 {
+        do { return try await position(at: moment).index } catch let error as HistoryError {
+            guard let latest = error.ambiguousIndexes.last.map({ min($0, now.index) }) else { throw error }
+            note(UnclearTime.widenedListingNote(index: latest, isStart: false))
+            return latest
+        }
+    }
+
+    /// Throws for an ambiguous time, for a command that writes the state of that moment. It leaves other errors to the query.
+    func requireUnambiguous(_ moment: Moment?) async throws {
+        guard let moment, case .time = moment else { return }
+        do { _ = try await position(at: moment) } catch {
+            if (error as? HistoryError)?.ambiguousIndexes.isEmpty == false { throw error }
         }
     }
 

@@ -39,7 +39,7 @@ package struct KeyQuery {
     package func printHistory(since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool) async throws {
         let history = try await openHistory(from: since, to: until)
         if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
-        let end = if let until { try await history.position(at: until).index } else { history.now.index }
+        let end = if let until { try await history.index(until: until) } else { history.now.index }
         let (ranges, shortfall) = try await Self.retainedRanges(of: history, since: since, upTo: end)
         let limit = limit == 0 ? Int.max : limit
         var count = 0
@@ -91,7 +91,7 @@ package struct KeyQuery {
         if history.isInFuture(from) { errorLine("--from is in the future; check its date and time zone.") }
         let start = try await history.index(since: from)
         // Unlike `now`, this fails if corruption hides the latest changes.
-        let last = try await history.position(at: to ?? .latest).index
+        let last = try await history.index(until: to ?? .latest)
         // That answer may come from a member that lags.
         let end = to == nil ? max(last, history.now.index) : last
         guard start <= end else { throw StorageError.rejected("--from is later than --to; exchange them") }

@@ -112,7 +112,7 @@ final class DeletionReader {
         selection.upTo = history.now.index
         selection.followsBurst = true
         guard let until = try invocation.moment("until") else { return }
-        selection.upTo = try await history.position(at: until).index
+        selection.upTo = try await history.index(until: until)
         selection.followsBurst = invocation.flags.given.contains("follow") && invocation.flags.bool("follow")
         guard selection.after <= selection.upTo else { throw CommandError(v3: "--since is later than --until; exchange them") }
     }

@@ -87,6 +87,7 @@ struct KubeRevertCommand {
         let cluster = try await TargetCluster(invocation)
         let revision = try await cluster.revision()
         let reader = try await DeletionReader(invocation, target: cluster)
+        for flag in ["since", "until"] { try await reader.history.requireUnambiguous(invocation.moment(flag)) }
         try await reader.catchUp(with: revision)
         if !invocation.arguments.isEmpty {
             reader.selection.object = try await invocation.objectKey(history: reader.history, cluster: cluster)

@@ -137,7 +137,7 @@ enum ObjectCommands {
         let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(
             prefix: invocation.flags.string("etcd-prefix"))
         let (start, isExact) = try await history.retainedIndex(since: since)
-        let end = if let until { try await history.position(at: until).index } else { history.now.index }
+        let end = if let until { try await history.index(until: until) } else { history.now.index }
         if start > end, !isExact { throw HistoryError.notRetained(await history.allWindows()) }
         guard start <= end else { throw CommandError(v3: "--since is later than --until; exchange them") }
         let (windows, selection) = (await history.allWindows(), KeySelection(.v3, KeyRange(key)))
