@@ -80,7 +80,11 @@ struct ArchiveLifeCycleTests {
         #expect(try HistoryReplay(history: history).run(into: archive.scratch("state")).replayed == 10)
     }
 
-    @Test(arguments: [[:], [41: -30], [13: 500_000, 45: -500_000], [27: 3600], [15: -200_000, 37: 200_001]] as [[Int: Int]])
+    @Test(
+        arguments: [
+            [:], [41: -30], [13: 500_000, 45: -500_000], [27: 3600], [15: -200_000, 37: 200_001], [5: 900, 7: -900],
+            [3: 40, 9: -40, 30: 40],
+        ] as [[Int: Int]])
     func bisectionResolvesTimesLikeAFullScan(steps: [Int: Int]) throws {
         let archive = try CompressedArchive(ModelLog(clockSteps: steps))
         let timeline = try ArchivedTimeline(archive.path)
@@ -89,6 +93,28 @@ struct ArchiveLifeCycleTests {
             let part = try timeline.open(timeline.range(around: .time(time), in: .v3), withBases: false).history
             #expect((try? part.index(at: .time(time), in: .v3)) == (try? whole.index(at: .time(time), in: .v3)), "\(time)")
         }
+    }
+
+    @Test func clockThatWasOnceAheadSpoilsNeitherRestoresNorPruning() throws {
+        let archive = try CompressedArchive(ModelLog(clockSteps: [5: 30_000_000, 12: -30_000_000]))
+        let timeline = try ArchivedTimeline(archive.path)
+        #expect(try timeline.range(around: .time(ModelLog.time(43)), in: .v3) == 43...43)
+        for index in [3, 8, 43] {
+            try archive.expectRestore(ArchiveRestore(archive.path, to: .time(ModelLog.time(index))), gives: index)
+        }
+        #expect(try archive.pruning(seconds: 15).kept?.index == 30)
+    }
+
+    @Test func verificationSinceAMomentStartsAtTheBaseBeforeIt() throws {
+        let archive = try CompressedArchive()
+        try Files.write([1, 2, 3], to: archive.path + ArchivingMember.segment(23, 24) + ".zst")
+        for since in [Moment.time(ModelLog.time(45)), .index(45)] {
+            let verification = try RestoreVerification(archive.path, since: since)
+            #expect(verification.problems == [] && verification.timelines.first?.replays.map(\.start.index) == [40])
+            #expect(verification.notices.map { $0.contains("were not verified") } == [true], "\(verification.notices)")
+        }
+        #expect(try RestoreVerification(archive.path, since: .index(999)).timelines.first?.replays.map(\.start.index) == [50])
+        #expect(try RestoreVerification(archive.path, since: .index(27)).problems != [])
     }
 
     @Test func pruningKeepsTheWindowBesideAnotherPrunerAndARestore() throws {

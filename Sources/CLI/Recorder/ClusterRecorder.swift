@@ -192,6 +192,7 @@ package final class ClusterRecorder {
         }
         let isContinued = comparison.take().map { wasEqual ? !$0.isContradicted : $0.mayBeSuccessor } == true
         let old = store.map { (timeline: $0.timeline, index: $0.index, revision: $0.revision, archiver: $0.archiverStatus) }
+        let clockSteps = store?.clockSteps ?? 0
         let wasConfirmed = store?.isConfirmed ?? true
         try store.take()?.close()
         let listing = try listed.get()
@@ -208,7 +209,7 @@ package final class ClusterRecorder {
                 report("the history cannot restore revision \(old.revision), so its keys are saved in \(path)")
             }
             report("gap: the changes of revisions \(old.revision + 1) to \(listing.head.revision) are missing from the history")
-            try directory.continueTimeline(old.timeline, with: listing)
+            try directory.continueTimeline(old.timeline, with: listing, clockSteps: clockSteps)
             status.noteGap()
         } else {
             if mayContinue { try confirmMismatch(of: source) }
@@ -281,6 +282,7 @@ package final class ClusterRecorder {
         let (feed, start, first) = (WatchFeed(), WallClock.monotonic, store.revision)
         let tasks = feed.start(source, from: store.revision + 1, inFragments: inFragments, status: status)
         defer { for task in tasks { task.cancel() } }
+        defer { store.endWatch() }
         var (open, heardAt) = (RevisionBuilder?.none, start)
         while !isStopping() {
             let message = try feed.next()

@@ -50,13 +50,16 @@ struct Listing {
     }
 
     /// Creates a verified state database at a log index after `index`. Call it once.
-    func write(to path: String, after index: Index, member: MemberID, timeline: UInt32) throws(StorageError) -> StateMetadata {
+    func write(to path: String, after index: Index, member: MemberID, timeline: UInt32, clockSteps: Int64 = 0)
+        throws(StorageError) -> StateMetadata
+    {
         try importKeys(to: path, at: index.next)
         let writer = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         var buffer = WriteBuffer()
         buffer.members = [Member(id: member, name: "recorder", peerURLs: ["http://localhost:2380"])]
         (buffer.state, buffer.timeline) = (writer.state, timeline)
         buffer.state.time = time
+        buffer.state.clockSteps = clockSteps
         try writer.write(buffer)
         try writer.closeAsFile()
         try StateCheck.run(path)

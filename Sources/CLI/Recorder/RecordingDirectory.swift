@@ -22,7 +22,9 @@ final class RecordingDirectory {
         try FileOperations.makeDurableDirectory(files.path)
         descriptor = open(files.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot open \(path)", errno) }
-        guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else {
+        // Any user who may read the directory can lock it, so the private lock of a recording decides, once there is one.
+        let isLocked = flock(descriptor, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK
+        if isLocked, try !hasRecording() || files.lockHolder != .unlocked {
             throw StorageError.rejected("another recorder is using \(path); stop it first, or choose another --data-dir")
         }
         if try hasRecording() { try files.lock() }
@@ -74,10 +76,13 @@ final class RecordingDirectory {
     }
 
     /// Installs the listing like a leader's snapshot, which leaves a gap in the history.
-    func continueTimeline(_ timeline: Timeline, with listing: Listing) throws {
+    ///
+    /// - Parameter clockSteps: The count so far. Readers of an archive find the steps by bisection, so it must not start again.
+    func continueTimeline(_ timeline: Timeline, with listing: Listing, clockSteps: Int64) throws {
         let (log, path) = (try LogStore(files.log), listing.builder.scratch + "/state.db")
         let state = try listing.write(
-            to: path, after: log.tail.position.index, member: log.identity.member, timeline: timeline.number)
+            to: path, after: log.tail.position.index, member: log.identity.member, timeline: timeline.number,
+            clockSteps: clockSteps)
         try SnapshotInstall.stage(path, in: files)
         try log.beginInstall(at: ChainLink(position: state.applied, checksum: 0), stateHash: state.hash.hex)
         _ = try SnapshotInstall.resume(in: files, log: log)

@@ -66,6 +66,9 @@ final class RecordingStore {
     private var nextFlush = Int64.min
     /// Whether the last flush was for the current request of a command.
     private var hasServedRequest = false
+    /// Whether `commitIfDue` is being called, which serves such requests.
+    private var isWatching = false
+    private var clock = RecorderClock()
     private var checkpoint: (time: Int64, index: Index) = (WallClock.monotonic, 0)
     /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
     private var obsolete: Index = 0
@@ -97,6 +100,7 @@ final class RecordingStore {
         excluded = isExcluding ? try ExcludedPrefixes(storedIn: reader) : ExcludedPrefixes()
         try LogReplay.run(LogContents(log.connection), machine, upTo: log.tail.position.index)
         (loggedRevision, hasUnconfirmedTail) = (machine.revisions.current, machine.hasChanges)
+        clock = RecorderClock(after: machine.state.time)
         archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
         archiver.archive(upTo: confirmed.value)
         archiver.start()
@@ -116,6 +120,7 @@ final class RecordingStore {
     /// Whether the history lacks the last flush.
     var isHistoryInterrupted: Bool { archiver.writer.progress.isInterrupted }
     var committedTime: Int64 { writer.state.time }
+    var clockSteps: Int64 { machine.state.clockSteps }
     var index: Index { machine.applied.index }
     var timeline: Timeline { Timeline(cluster: log.identity.cluster, number: machine.timeline) }
     var archiverStatus: ArchiverStatus { archiver.status }
@@ -187,7 +192,17 @@ final class RecordingStore {
 
     @discardableResult
     private func apply(_ command: MVCCCommand) throws -> AppliedOutcome {
-        try apply(MVCCCodec.encode(command, time: WallClock.systemTime, client: StoreView.recorderClient, request: 0))
+        let time = try readClock()
+        return try apply(MVCCCodec.encode(command, time: time, client: StoreView.recorderClient, request: 0))
+    }
+
+    /// Returns the time of day, and records a step of it first, as a leader does. Readers of the history depend on that.
+    @discardableResult
+    private func readClock() throws -> Int64 {
+        let (time, step) = clock.read()
+        // A recording has no v2 keys, whose TTLs the offset is for.
+        if let step { _ = try apply(ClockCodec.encode(step: step, ttlClockOffset: 0, time: time, request: 0)) }
+        return time
     }
 
     private func apply(_ payload: EntryPayload) throws -> AppliedOutcome {
@@ -206,7 +221,7 @@ final class RecordingStore {
         try log.write(HardState(term: log.hardState.term, commit: commit), pending)
         pending.removeAll(keepingCapacity: true)
         loggedRevision = pendingRevision ?? loggedRevision
-        signal.hasUnloggedChanges = false
+        signal.hasUnloggedChanges = isWatching && !hasServedRequest
         nextLogWrite = WallClock.monotonic + flushDelay / 2 + Self.commitNanoseconds
     }
 
@@ -229,10 +244,12 @@ final class RecordingStore {
     /// in between, unless a command asks for more.
     func commitIfDue() throws -> Bool {
         let now = WallClock.monotonic
-        let isRequested = machine.hasChanges && signal.isRequested
-        // The command must get to see that its request is served.
+        if isConfirmed { try readClock() }
+        let isRequested = signal.isRequested
+        isWatching = true
+        // A command waits for the signal to end even if nothing is pending, because a paused process does not know what etcd has sent.
         if !isRequested {
-            signal.hasUnloggedChanges = !pending.isEmpty
+            signal.hasUnloggedChanges = true
             hasServedRequest = false
         }
         guard now - committedAt >= Self.commitNanoseconds || isRequested && !hasServedRequest else { return false }
@@ -247,7 +264,14 @@ final class RecordingStore {
             try reader.endRead()
             try continueCompactions(isBusy: false)
         }
+        if isRequested { signal.hasUnloggedChanges = false }
         return true
+    }
+
+    /// Ends a series of calls of `commitIfDue`. Commands then wait only for changes that are in memory.
+    func endWatch() {
+        isWatching = false
+        signal.hasUnloggedChanges = !pending.isEmpty
     }
 
     private var isFlushWorthwhile: Bool {
@@ -293,10 +317,12 @@ final class RecordingStore {
     }
 
     /// Appends an empty entry to a listing without later changes, because retention drops a base snapshot that no segment follows.
+    /// It also records a step of the clock, which the time of the next listing would otherwise hide.
     func retainListing() throws {
-        guard archiver.status.window?.start.index ?? index.value == index.value else { return }
-        _ = try apply(EntryPayload(kind: .empty))
-        try commit()
+        let isBare = archiver.status.window?.start.index ?? index.value == index.value
+        try readClock()
+        if isBare { _ = try apply(EntryPayload(kind: .empty)) }
+        if !pending.isEmpty { try commit() }
     }
 
     /// Only reads and `close` may follow.

@@ -53,10 +53,11 @@ package final class HistoryDirectory: HistoryExtent {
     /// - Parameters:
     ///   - cluster: The member's cluster; nil if its log is unreadable.
     ///   - current: The state in `tree.db`; see `RecordedHistory.init`.
-    package convenience init(of directory: DataDirectory, cluster: ClusterID?, current: HistoryPosition? = nil)
-        throws(StorageError)
-    {
-        let listing = try Listing(directory.history)
+    ///   - catalog: A catalog of the same history, which selects the files and may know their headers already.
+    package convenience init(
+        of directory: DataDirectory, cluster: ClusterID?, current: HistoryPosition? = nil, catalog: SegmentCatalog? = nil
+    ) throws(StorageError) {
+        let listing = try Listing(catalog ?? SegmentCatalog(directory: directory.history))
         if let cluster = cluster ?? listing.timelines.first?.timeline.cluster {
             try listing.requireAll(belongTo: "cluster \(cluster)") { $0.cluster == cluster }
         }
@@ -103,7 +104,8 @@ private struct Listing {
     private(set) var unreadable: [HistoryDirectory.UnreadableFile] = []
 
     /// Lists a member's history.
-    init(_ path: String) throws(StorageError) {
+    init(_ catalog: SegmentCatalog) throws(StorageError) {
+        let path = catalog.directory
         var (bases, unreadable) = ([BaseSnapshot](), [HistoryDirectory.UnreadableFile]())
         let names = try FileOperations.list(path)
         for name in names {
@@ -111,13 +113,13 @@ private struct Listing {
             let error = StorageError.rejected("\(path)/\(name) cannot be read; decompress or decrypt it to \(file.name)")
             unreadable.append(.init(file: file, error: error))
         }
-        for file in HistoryFile.all(named: names) where file.isBase {
+        for file in HistoryFile.all(named: names) where file.isBase && catalog.includes(file) {
             do { bases.append(try BaseSnapshot(file, in: path)) } catch {
                 // Retention may have removed it meanwhile.
                 if !FileOperations.isAbsent(path + "/" + file.name) { unreadable.append(.init(file: file, error: error)) }
             }
         }
-        let listed = SegmentCatalog(directory: path).list()
+        let listed = catalog.list()
         if let failure = listed.failure { throw failure }
         self.init(path, segments: listed.segments, bases: bases, unreadable: unreadable + listed.unreadable)
     }

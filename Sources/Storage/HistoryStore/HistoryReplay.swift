@@ -120,7 +120,7 @@ package struct HistoryReplay {
     /// The states from which the segments and the log lead to `end`, in order of preference.
     private func starts(upTo end: UInt64) -> [Start] {
         var ranges = (history?.windows ?? []).map { (start: $0.start.index, end: $0.end.index) }
-        if let log { ranges.append((log.compactionPoint.position.index.value, .max)) }
+        if let log { ranges.append((log.compactionPoint.position.index.value, (try? log.last().value) ?? .max)) }
         var earliest = end
         while let range = ranges.first(where: { $0.start < earliest && earliest <= $0.end }) { earliest = range.start }
 

@@ -61,7 +61,15 @@ package final class SegmentCatalog {
     package let directory: String
     private var closed: [HistoryFile: SegmentHeader] = [:]
 
-    package init(directory: String) { self.directory = directory }
+    private let start: UInt64?
+
+    /// - Parameter start: Leaves out the closed files that end at this index or earlier.
+    package init(directory: String, after start: UInt64? = nil) {
+        self.directory = directory
+        self.start = start
+    }
+
+    func includes(_ file: HistoryFile) -> Bool { file.isOpen || start.map { file.end > $0 } ?? true }
 
     /// Safe while a server writes, closes and removes segments.
     package func list() -> Listing {
@@ -80,7 +88,7 @@ package final class SegmentCatalog {
     private func list(_ names: [String]) -> Listing {
         var listing = Listing()
         var stillClosed: [HistoryFile: SegmentHeader] = [:]
-        for file in HistoryFile.all(named: names) where !file.isBase {
+        for file in HistoryFile.all(named: names) where !file.isBase && includes(file) {
             do {
                 var header = closed[file]
                 if header == nil { header = try Segment.open(file, in: directory)?.header }

@@ -25,12 +25,21 @@ package struct LogEndMarker {
         return [term.value, vote.value, last.value, UInt64(checksum.value)]
     }
 
+    /// Nil if the stored bytes are missing, torn or another member's.
+    private static func decode(_ stored: [UInt8], of log: LogContents) -> LogEndMarker? {
+        guard stored.count == LogFiles.endMarkerBytes else { return nil }
+        let words = WordFile.words(of: stored)
+        let marker = LogEndMarker(term: Term(words[0]), vote: MemberID(words[1]), last: Index(words[2]))
+        return marker.words(log.identity.member) == words ? marker : nil
+    }
+
+    /// The index that the log had reached; nil without a valid marker.
+    package static func lastIndex(in stored: [UInt8], of log: LogContents) -> Index? { decode(stored, of: log)?.last }
+
     /// Throws if the log lacks something that the marker records. A torn marker, or another member's, is ignored.
     package static func require(_ stored: [UInt8], isReachedBy log: LogContents) throws(StorageError) {
         guard stored.count == LogFiles.endMarkerBytes else { return try requireWALOrMarker(of: log.connection.path) }
-        let words = WordFile.words(of: stored)
-        let marker = LogEndMarker(term: Term(words[0]), vote: MemberID(words[1]), last: Index(words[2]))
-        guard marker.words(log.identity.member) == words else { return }
+        guard let marker = decode(stored, of: log) else { return }
         let (state, last) = (log.hardState, try log.last())
         let lacksVote = state.term == marker.term && state.vote == MemberID.none && marker.vote != MemberID.none
         guard last < marker.last || state.term < marker.term || lacksVote else { return }
@@ -39,7 +48,8 @@ package struct LogEndMarker {
         let advice = "Put the file back, restore a backup, or remove this member from its cluster and add it again"
         throw .corrupted(
             file: file + "-wal", location: "its end",
-            reason: "it was removed or truncated, and acknowledged writes or a vote are lost: \(loss). \(advice). "
+            reason: "it was removed or truncated, or copied while the member ran, and acknowledged writes or a vote are lost: "
+                + "\(loss). \(advice). "
                 + "For a cluster of one member, \(StorageError.corruptLogRemedy)")
     }
 

@@ -81,7 +81,7 @@ package struct ArchiveRestore {
                 outline.unreadable.map { "not used: \($0.error)" } + outline.gaps.map { "the archive has a gap: \($0.text)" }
             if !outline.gaps.isEmpty { defects.append(HistoryDirectory.Gap.remedy) }
         } catch { defects = [error.description] }
-        return defects + files.ignoredFileNotices + unreadableTimelines + [files.unflushedNotice].compactMap { $0 }
+        return defects + files.ignoredFileNotices + unreadableTimelines + files.freshnessNotices
     }
 
     /// Opens the base snapshot and the segments up to the target, which were so far judged by their names.

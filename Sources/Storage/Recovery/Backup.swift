@@ -1,4 +1,5 @@
 import Glibc
+import HistoryStore
 import Raft
 import RaftLog
 import StateTransfer
@@ -14,21 +15,17 @@ package enum Backup {
         of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in },
         warn: (String) -> Void = { _ in }
     ) throws(StorageError) -> CopyManifest {
-        try requireNotDiverged(ReadOnlyOpen.directory(path))
-        let reader = try ReadOnlyOpen.reader(path)
+        let directory = try ReadOnlyOpen.directory(path)
+        try requireNotDiverged(directory)
+        let source = DirectorySource(directory)
+        let reader = try source.reader.get()
         let manifest =
-            reader.unconfirmedTail == nil
+            source.freshness.unconfirmedTail == nil
             ? try BackupFile.make(of: reader, to: file, progress: progress)
             : try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
-        if let tail = UncommittedTail(committed: manifest.applied.index, last: reader.tail.position.index) {
-            onOmittedTail(tail)
-            warn(tail.omissionNotice)
-        }
-        if manifest.configuration.voters.contains(where: { $0 != manifest.member }) {
-            warn(
-                "one member's files can lack writes that its cluster has acknowledged; if that is running, "
-                    + "use etcliteutl backup --endpoints")
-        }
+        if let tail = source.freshness.uncommittedTail(after: manifest.applied.index) { onOmittedTail(tail) }
+        source.freshness.notices(after: manifest.applied.index).forEach(warn)
+        Freshness.notices(forMember: manifest.member, of: manifest.configuration).forEach(warn)
         return manifest
     }
 
@@ -39,7 +36,7 @@ package enum Backup {
     {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
-        DirectoryReader.requestFlush(of: directory)
+        if directory.lockHolder != .unlocked { DirectorySource(directory).requestFlush() }
         return try BackupFile.make(ofStateIn: directory, to: file, progress: progress)
     }
 
@@ -59,31 +56,12 @@ package enum Backup {
 }
 
 extension LogContents {
-    /// For a recording, the last entry that no comparison can discard.
-    var confirmed: Index { max(hardState.commit, compactionPoint.position.index) }
-
     /// For a copy that applies the entries up to `index`.
     func requireConfirmed(upTo index: Index, in directory: DataDirectory) throws(StorageError) {
         guard MarkerFile.recording.exists(in: directory), try min(index, last()) > confirmed else { return }
         throw .rejected(
             "\(directory.path) has unconfirmed changes after index \(confirmed); run the recorder until it is ready, or omit "
                 + "them with etcliteutl backup or replay --to \(confirmed)")
-    }
-}
-
-extension DirectoryReader {
-    /// The entries that a recorder has logged since a reconnect, while its comparison is unfinished. `tree.db` has all others.
-    var unconfirmedTail: UncommittedTail? {
-        MarkerFile.recording.exists(in: directory) ? UncommittedTail(committed: log.confirmed, last: tail.position.index) : nil
-    }
-}
-
-extension UncommittedTail {
-    /// The note that a command prints when its result omits these entries.
-    package var omissionNotice: String {
-        "\(self): omitted, but acknowledged writes may be among them. To include those, run this command again while the member "
-            + "is running with a quorum or, if the cluster is lost, after starting it with --force-new-cluster. For a recording, run "
-            + "it once the recorder is ready"
     }
 }
 

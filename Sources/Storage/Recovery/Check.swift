@@ -8,8 +8,8 @@ package enum Check {
     /// Runs every check and collects the findings. Throws only if `path` is not a readable data directory.
     package static func run(_ path: String, progress: ProgressReport? = nil) throws(StorageError) -> FullVerification {
         let directory = try ReadOnlyOpen.directory(path)
-        FlushSignal(directory).requestUnloggedChanges()
-        let result = FullVerification(directory, progress: progress)
+        let isResponsive = FlushSignal(directory).requestUnloggedChanges()
+        let result = FullVerification(directory, isResponsive: isResponsive, progress: progress)
         // A finding would come with advice on how to repair it.
         if let text = result.findings.compactMap(\.newerFormat).first { throw .newerFormat(text) }
         return result

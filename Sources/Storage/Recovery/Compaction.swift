@@ -14,6 +14,8 @@ package enum Compaction {
         package let compactedEntries: UInt64
         /// Entries that the new log retains without applying them.
         package let uncommittedTail: UncommittedTail?
+        /// Warnings for the operator.
+        package let notices: [String]
         package let bytesBefore: Int
         package let bytesAfter: Int
     }
@@ -27,7 +29,9 @@ package enum Compaction {
     ) throws(StorageError) -> Report {
         let directory = try ReadOnlyOpen.directory(path)
         try ReadOnlyOpen.requireStopped(directory)
-        let source = try DirectoryReader(directory)
+        let files = DirectorySource(directory)
+        let source = try files.reader.get()
+        try files.freshness.requireCompleteLog()
         let built = try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) in
                 try source.log.requireConfirmed(upTo: source.committed, in: directory)
@@ -61,7 +65,8 @@ package enum Compaction {
             }, beforeRename: { Failpoint.hit("compact.before-rename") })
         return Report(
             directory: new, state: built, compactedEntries: source.entryCount - (source.uncommittedTail?.count ?? 0),
-            uncommittedTail: source.uncommittedTail, bytesBefore: totalSize(directory.path), bytesAfter: totalSize(new))
+            uncommittedTail: source.uncommittedTail, notices: files.freshness.sourceNotices,
+            bytesBefore: totalSize(directory.path), bytesAfter: totalSize(new))
     }
 
     private static func totalSize(_ path: String) -> Int {

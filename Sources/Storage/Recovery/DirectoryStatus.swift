@@ -25,6 +25,8 @@ package struct DirectoryStatus: Sendable {
     /// A lower bound on the commit index, derived from the files.
     package let commit: Index
     package let uncommittedTail: UncommittedTail?
+    /// The reasons why changes may be missing from the files.
+    package let notices: [String]
     /// The first index in the log; nil if the log is empty.
     package let first: Index?
     package let last: Index
@@ -51,8 +53,10 @@ package struct DirectoryStatus: Sendable {
     package let treeSchema: Int
 
     package init(_ path: String, progress: ProgressReport? = nil) throws(StorageError) {
-        let reader = try ReadOnlyOpen.reader(path)
-        let directory = reader.directory
+        let directory = try ReadOnlyOpen.directory(path)
+        let source = DirectorySource(directory)
+        let reader = try source.reader.get()
+        notices = source.freshness.sourceNotices
         self.path = directory.path
         holder = directory.lockHolder
         identity = reader.log.identity
@@ -72,7 +76,7 @@ package struct DirectoryStatus: Sendable {
             let files = try HistoryDirectory(of: directory, cluster: cluster)
             return (files, files.bases.map(\.mark.position), files.segments.count)
         }
-        if holder != .unlocked, reader.unconfirmedTail == nil {
+        if holder != .unlocked, source.freshness.unconfirmedTail == nil {
             summary.extend(from: stored.value, to: StateMark(state).position)
         }
         history = summary

@@ -3,6 +3,7 @@ import Codec
 import History
 import HistoryStore
 import MVCC
+import OperatorText
 import Raft
 import RaftLog
 import StateStore
@@ -78,6 +79,17 @@ package struct LogListing: Sendable {
     ) throws(StorageError) {
         let source = try Source(path, timeline: timeline, progress: progress)
         source.notices.forEach(onNotice)
+        var listing = self
+        if let since, let start = source.index(before: since, onNotice: onNotice) {
+            listing.from = max(from ?? 0, start + 1)
+            listing.since = nil
+        }
+        try listing.visit(source, progress: progress, onNotice: onNotice, body)
+    }
+
+    private func visit(_ source: Source, progress: ProgressReport?, onNotice: (String) -> Void, _ body: (Line) -> Bool)
+        throws(StorageError)
+    {
         var index = max(from ?? 1, 1) - 1
         var isFirst = true
         var shouldContinue = true
@@ -149,9 +161,10 @@ private struct Source {
         if timeline == nil, DataDirectory(path: path).isInitialised || Archive(path) == nil {
             let directory = try ReadOnlyOpen.directory(path)
             // The log is listed even if the state database is unreadable, although fewer entries are then known to be committed.
-            let tree = try? DirectoryReader.storedState(directory)
-            let contents = try DirectoryReader.logOnly(directory)
-            (log, lastIndex) = ((contents, try contents.knownCommitIndex(stored: tree)), try contents.last().value)
+            let files = DirectorySource(directory)
+            log = (try files.log.get(), files.freshness.committed)
+            lastIndex = files.freshness.logEnd.value
+            notices = files.freshness.sourceNotices
         }
         // The history is opened after the log, so it has the entries that a server has compacted meanwhile.
         do throws(StorageError) {
@@ -163,7 +176,17 @@ private struct Source {
             notices = view.notices.filter { $0 != view.uncommittedTail?.omissionNotice }
         } catch {
             guard log != nil else { throw error }
-            notices = ["the outcomes are unknown: \(error)"]
+            notices.append("the outcomes are unknown: \(error)")
+        }
+    }
+
+    /// The last entry before `time`, if the clock was ever set. Otherwise the times of the entries are their own best guide.
+    func index(before time: Int64, onNotice: (String) -> Void) -> UInt64? {
+        guard let recorded, (try? recorded.clockSteps().isEmpty) == false else { return nil }
+        do { return try recorded.index(at: .time(max(time, 1) - 1), in: .v3) } catch {
+            guard let earliest = error.ambiguousIndexes.first else { return error.initialIndex }
+            onNotice(UnclearTime.widenedListingNote(index: earliest, isStart: true))
+            return earliest
         }
     }
 

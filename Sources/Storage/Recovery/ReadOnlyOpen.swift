@@ -1,6 +1,5 @@
 import Glibc
 import HistoryStore
-import Raft
 import StateTransfer
 import StorageFiles
 
@@ -38,35 +37,6 @@ package enum ReadOnlyOpen {
         try directory.requireSupportedFormat()
         return directory
     }
-
-    /// Opens both databases of a data directory.
-    ///
-    /// On a running member of a cluster, the files show only after about 0.1 s that an entry was committed.
-    /// This function waits until they cover the entries that were in the log when first opened, so that no write
-    /// acknowledged earlier is omitted.
-    static func reader(_ path: String) throws(StorageError) -> DirectoryReader {
-        let directory = try directory(path)
-        return try reader(of: directory)
-    }
-
-    static func reader(of directory: DataDirectory) throws(StorageError) -> DirectoryReader {
-        let signal = FlushSignal(directory)
-        signal.requestUnloggedChanges()
-        defer { signal.setRequested(false) }
-        var reader = try DirectoryReader(directory)
-        let lastIndex = reader.tail.position.index
-        for poll in 0..<maxPolls where reader.committed < lastIndex && directory.lockHolder != .unlocked {
-            // The commit marker is overdue. This user may be unable to read it.
-            if poll == 2 { signal.setRequested(true) }
-            usleep(pollMicroseconds)
-            reader = try DirectoryReader(directory)
-        }
-        return reader
-    }
-
-    /// Limits the wait to three seconds, because a member without a quorum never catches up.
-    private static let maxPolls = 30
-    private static let pollMicroseconds: UInt32 = 100_000
 
     /// Rejects a directory on which a server is running. Used by commands whose output keeps the member's identity.
     ///

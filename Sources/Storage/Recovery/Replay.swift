@@ -18,7 +18,7 @@ package struct Replay: Sendable {
         package let replay: HistoryReplay.Report
         /// The identity of the new directory.
         package let identity: Identity
-        /// Entries that the new log retains without applying them.
+        /// Entries that the new log retains without applying them, or that a new cluster omits although `to` asks for them.
         package let uncommittedTail: UncommittedTail?
         /// The errors of the source's files that were not used.
         package let skipped: [StorageError]
@@ -58,6 +58,7 @@ package struct Replay: Sendable {
     {
         try ReadOnlyOpen.requireStopped(directory)
         let source = try ReplaySource(directory, progress: progress)
+        try source.freshness.requireCompleteLog()
         try source.log.requireConfirmed(upTo: source.log.last(), in: directory)
         let replayed = try source.rebuild(in: target)
         Failpoint.hit("replay.tree-made")
@@ -71,21 +72,26 @@ package struct Replay: Sendable {
         return Report(
             directory: name, replay: replayed, identity: identity,
             uncommittedTail: UncommittedTail(committed: applied, last: last),
-            skipped: source.unreadable + replayed.skipped)
+            skipped: source.unreadable + replayed.skipped, notices: source.freshness.sourceNotices)
     }
 
     /// Starts a new cluster from the state at `moment`, with the member's name and peer URLs.
     private func fork(_ source: ReplaySource, at moment: Moment, in target: DataDirectory, named name: String)
         throws(StorageError) -> Report
     {
-        let replayed = try source.buildState(at: moment, in: space, path: target.stateDatabase)
+        let (replayed, isOpenEnded) = try source.buildState(at: moment, in: space, path: target.stateDatabase)
         Failpoint.hit("replay.tree-made")
         try source.log.requireConfirmed(upTo: replayed.state.applied.index, in: source.directory)
-        let notices = try ExcludedPrefixes.notices(forFile: target.stateDatabase)
+        var notices = try ExcludedPrefixes.notices(forFile: target.stateDatabase)
         let reader = try StateReader(path: target.stateDatabase, as: .immutable)
         let old = source.log.identity
         let member = try reader.members().first { $0.id == old.member }
         let timeline = Timeline(cluster: old.cluster, number: try reader.timeline())
+        let applied = replayed.state.applied.index
+        if isOpenEnded {
+            notices += source.freshness.notices(after: applied)
+            notices += Freshness.notices(forMember: old.member, of: try reader.configuration())
+        }
         reader.close()
         let description =
             "replayed from member \(old.member) of cluster \(old.cluster) up to index \(replayed.state.applied.index)"
@@ -95,7 +101,8 @@ package struct Replay: Sendable {
         .options(for: Restore.Origin(replayed.state, of: timeline, description: description))
         _ = try BackupFile.startCluster(in: target, from: source.directory.path, as: options)
         return Report(
-            directory: name, replay: replayed, identity: options.identity, uncommittedTail: nil,
+            directory: name, replay: replayed, identity: options.identity,
+            uncommittedTail: isOpenEnded ? source.freshness.uncommittedTail(after: applied) : nil,
             skipped: source.unreadable + replayed.skipped, notices: notices)
     }
 }
@@ -104,6 +111,7 @@ package struct Replay: Sendable {
 struct ReplaySource {
     let directory: DataDirectory
     let log: LogContents
+    let freshness: Freshness
     private let history: HistoryDirectory
     private let replay: HistoryReplay
 
@@ -111,11 +119,12 @@ struct ReplaySource {
 
     init(_ directory: DataDirectory, progress: ProgressReport?) throws(StorageError) {
         self.directory = directory
-        FlushSignal(directory).requestUnloggedChanges()
+        let source = DirectorySource(directory)
+        freshness = source.freshness
         // An unreadable state database is not an error, because replay is the way to rebuild it.
-        var stored = try? DirectoryReader.storedState(directory)
+        var stored = source.stored
         let hasHistory = !HistoryFile.all(in: directory.history).isEmpty
-        do { log = try DirectoryReader.logOnly(directory) } catch {
+        do { log = try source.log.get() } catch {
             guard hasHistory else { throw error }
             throw .rejected(
                 "\(error). To start a new cluster from the history alone, run: "
@@ -123,8 +132,8 @@ struct ReplaySource {
         }
         // The history may bridge the distance between an outdated state database and the log.
         if hasHistory, let applied = stored?.state.applied, applied.index < log.compactionPoint.position.index { stored = nil }
-        // If the log ends before the applied index, the rebuilt state would silently lose entries.
-        if let stored { try log.requireCoverage(of: stored.state, file: directory.stateDatabase) }
+        // A state that is readable but does not fit the log shows that one of the two is from another history.
+        if let stored, case .failure = source.reader { try log.requireCoverage(of: stored.state, file: directory.stateDatabase) }
         history = try HistoryDirectory(
             of: directory, cluster: log.identity.cluster, current: stored.map { StateMark($0.state).position })
         var replay = HistoryReplay(history: history, log: log, progress: progress)
@@ -149,7 +158,11 @@ struct ReplaySource {
     }
 
     /// Builds the state database as of a moment, as a single file without a WAL.
-    func buildState(at moment: Moment, in space: KeySpace, path: String) throws(StorageError) -> HistoryReplay.Report {
+    ///
+    /// - Returns: `isOpenEnded` is true if the moment may include later entries than the result has.
+    func buildState(at moment: Moment, in space: KeySpace, path: String) throws(StorageError)
+        -> (report: HistoryReplay.Report, isOpenEnded: Bool)
+    {
         var replay = replay
         let (limit, isExact) = try limit(for: moment, in: space)
         guard limit > 0 else { throw .rejected("--to: the first entry has index 1; choose a later moment") }
@@ -164,16 +177,18 @@ struct ReplaySource {
         guard !isExact || reached.index == limit else {
             throw .rejected("--to \(limit): that entry is not known to be committed; choose an index up to \(reached.index)")
         }
-        return report
+        guard case .time = moment else { return (report, false) }
+        return (report, reached.index < limit || limit >= freshness.last.value)
     }
 
     /// The index of a moment, or else an upper bound, because the log tells neither revisions nor how far it is committed.
     private func limit(for moment: Moment, in space: KeySpace) throws(StorageError) -> (index: UInt64, isExact: Bool) {
         if case .index(let index) = moment {
-            let last = max(try log.last().value, replay.recordedEnd)
+            let last = max(freshness.last.value, replay.recordedEnd)
             guard index <= last else { throw .rejected("--to \(index): the last log index is \(last); choose an earlier one") }
             return (index, true)
         }
+        guard moment != .latest else { return (.max, false) }
         do throws(HistoryError) {
             if case .time(let time) = moment { return (try index(atTime: time), false) }
             return log.compactionPoint == .origin ? (.max, false) : (try history.history.index(at: moment, in: space), true)
@@ -187,10 +202,11 @@ struct ReplaySource {
         }
     }
 
-    /// Searches the history and the log after it, or only the log if that was never compacted.
+    /// Searches the history and the log after it, or only the log if that has every entry.
     private func index(atTime time: Int64) throws(HistoryError) -> UInt64 {
         let recorded: RecordedHistory
-        do { recorded = log.compactionPoint == .origin ? try RecordedHistory([]) : history.history } catch {
+        let isLogWhole = log.compactionPoint == .origin && freshness.logEnd == freshness.last
+        do { recorded = isLogWhole ? try RecordedHistory([]) : history.history } catch {
             throw .unreadable(error.description)
         }
         let start = max(log.compactionPoint.position.index, Index(recorded.windows.last?.end.index ?? 0))

@@ -25,21 +25,25 @@ package struct RestoreVerification: Sendable {
     /// Whether one of the problems is a file that a later release wrote.
     package private(set) var hasNewerFormat = false
     package private(set) var notices: [String] = []
+    private let since: Moment?
 
     /// - Parameters:
     ///   - timeline: The timeline of an archive to test; nil tests all.
+    ///   - since: Tests an archive only from the last base snapshot before this moment on; nil tests all of it.
     ///   - scratchParent: The directory in which to restore; nil uses `TMPDIR`.
     /// - Throws: If the test could not be made. Defects of the input are `problems`.
     package init(
-        _ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, scratchParent: String? = nil,
-        progress: ProgressReport? = nil
+        _ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, since: Moment? = nil,
+        scratchParent: String? = nil, progress: ProgressReport? = nil
     )
         throws(StorageError)
     {
+        self.since = since
         guard remote != nil || access(path, R_OK) == 0 else { throw .failed("\(path): \(FileOperations.errorText(errno))") }
         let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         defer { withExtendedLifetime(scratch) {} }
         guard remote != nil || FileOperations.isDirectory(path) else {
+            guard since == nil else { throw .rejected("\(path) is not an archive; omit --since") }
             do {
                 backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data").backup
             } catch {
@@ -92,13 +96,20 @@ package struct RestoreVerification: Sendable {
     )
         throws(StorageError)
     {
-        let history = try timeline.open(progress: progress)
+        let start = try firstIndex(in: timeline)
+        let history =
+            if start > 0 { try timeline.openFromBase(start...UInt64.max, progress: progress) } else {
+                try timeline.open(progress: progress)
+            }
+        if start > 0, let first = history.windows.first?.start, timeline.files.first?.start ?? 0 < first.index {
+            notices.append("\(history.path): because of --since, the files before \(first.label) were not verified")
+        }
         (result.timeline, result.gaps, result.end) = (history.timeline, history.gaps, history.windows.last?.end)
         (result.segments, result.bases) = (history.segments.count, history.bases.count)
         for file in history.unreadable { report(file.error) }
         problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }
         if !history.gaps.isEmpty { notices.append(HistoryDirectory.Gap.remedy) }
-        notices += timeline.ignoredFileNotices
+        notices += timeline.ignoredFileNotices + timeline.freshnessNotices
         checkFiles(of: history, progress)
         var replay = HistoryReplay(history: history, progress: progress)
         replay.startsAtOldest = true
@@ -112,7 +123,7 @@ package struct RestoreVerification: Sendable {
                 )
                 continue
             }
-            if restorable.start != window.start {
+            if restorable.start != window.start, restorable.start.index > start {
                 notices.append("\(history.path): the states before \(restorable.start.label) have no base snapshot")
             }
             do throws(StorageError) {
@@ -125,6 +136,13 @@ package struct RestoreVerification: Sendable {
         if history.windows.isEmpty {
             problems.append("\(history.path) has nothing that can be restored; unpack or fetch its files, or move it away")
         }
+    }
+
+    /// An index that is not after `since`. It lies within a file, so that a gap around that moment is found.
+    private func firstIndex(in timeline: ArchivedTimeline) throws(StorageError) -> UInt64 {
+        guard let since else { return 0 }
+        let index = try timeline.range(around: since, in: .v3).lowerBound
+        return min(index, timeline.files.filter { $0.start <= index }.map(\.end).max() ?? 0)
     }
 
     /// Reads every page of every file, including the copies that a replay does not need.

@@ -51,9 +51,12 @@ package struct Salvage: Sendable {
         var restore = Restore(
             name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
         restore.marksCompacted = true
+        let restored = try restore.run(backup, with: builder)
+        let isMember = source.file != path
         return Report(
-            file: source.file, salvaged: salvaged, restored: try restore.run(backup, with: builder), name: name,
-            canReplay: source.canReplay, notices: source.notices)
+            file: source.file, salvaged: salvaged, restored: restored, name: name, canReplay: source.canReplay,
+            notices: source.notices
+                + (isMember ? Freshness.notices(forMember: restored.backup.member, of: restored.backup.configuration) : []))
     }
 }
 
@@ -81,7 +84,7 @@ private struct Source {
         file = marker.stateDatabase ?? directory.stateDatabase
         if marker.isDiverged { problems.append("this member's state differed from the majority's, so any key may be wrong") }
         var readError: StorageError?
-        do { log = try DirectoryReader.logOnly(directory) { readError = $0 } } catch {
+        do { log = try DirectoryReader.logOnly(directory, allowsShortLog: true) { readError = $0 } } catch {
             problems.append("the log is unreadable, so the last writes may be missing: \(error)")
         }
         do { try openHistory(directory, progress) } catch { notices.append("the history is not used: \(error)") }
@@ -90,7 +93,14 @@ private struct Source {
             problems.append("the end of the log cannot be verified, so the last writes may be missing: \(readError)")
             canReplay = false
         }
-        if let log, MarkerFile.recording.exists(in: directory), (try? log.last()) != log.confirmed {
+        guard let log else { return }
+        let freshness = Freshness(of: directory, log: .success(log), stored: nil, isResponsive: true)
+        if let loss = freshness.lossNotice {
+            problems.append(loss)
+            canReplay = false
+        }
+        if let notice = freshness.recorderNotice { notices.append(notice) }
+        if freshness.unconfirmedTail != nil {
             (confirmed, canReplay) = (log.confirmed, false)
             notices.append("the unconfirmed changes after index \(log.confirmed) are omitted")
         }

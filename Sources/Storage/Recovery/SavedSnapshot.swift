@@ -13,6 +13,8 @@ package struct SavedSnapshot {
         package let revision: Int64
         package let keys: Int
         package let bytes: Int
+        /// The number of v2 keys and directories, which `keys` leaves out, as etcd does.
+        package var nodes = 0
     }
 
     /// The output of `hashkv`.
@@ -54,7 +56,7 @@ package struct SavedSnapshot {
             let manifest = try Backup.inspect(of: path)
             return Status(
                 hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: manifest.revision, keys: manifest.keys,
-                bytes: FileOperations.size(path) ?? 0)
+                bytes: FileOperations.size(path) ?? 0, nodes: manifest.nodes)
         }
         let found = try SnapshotSummary(path)
         return Status(hash: found.hash, revision: found.revision, keys: found.pairs, bytes: found.bytes)

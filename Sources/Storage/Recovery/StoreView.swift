@@ -2,6 +2,7 @@ import History
 import HistoryStore
 import MVCC
 import OperatorText
+import Raft
 import StateStore
 import StateTransfer
 import StorageFiles
@@ -40,16 +41,21 @@ package final class StoreView {
     /// The prefixes of the v3 keys that the recorder left out (docs/recorder.md). Of an archive, this reads a base snapshot.
     package private(set) lazy var excludedPrefixes: [[UInt8]] = ExcludedPrefixes(value: exclusionState()?.value ?? []).all
     private let timeline: String?
-    private var unconfirmedTail: UncommittedTail?
+    /// Nil unless the view is of a data directory.
+    private var freshness: Freshness?
+    /// Only for an archive that is the history of a data directory.
+    private var archiveNotices: [String] = []
     private let store: RecordedStore
     private let isDiverged: Bool
 
     /// A backup is verified in full first.
     ///
     /// - Parameter timeline: Selects one timeline of an archive that has several.
-    package init(_ path: String, timeline: String? = nil, scope: Scope = .everything, progress: ProgressReport? = nil)
-        throws(StorageError)
-    {
+    /// - Parameter catalog: The catalog of an earlier view of the same data directory, which saves opening its closed segments.
+    package init(
+        _ path: String, timeline: String? = nil, scope: Scope = .everything, catalog: SegmentCatalog? = nil,
+        progress: ProgressReport? = nil
+    ) throws(StorageError) {
         (self.path, self.timeline) = (path, timeline)
         let directory = DataDirectory(path: path)
         let archive = FileOperations.exists(directory.member) ? nil : Archive(path)
@@ -63,32 +69,29 @@ package final class StoreView {
             return
         }
         if let archive {
-            store = try RecordedStore(archive: archive.open(timeline: timeline).open(for: scope, progress: progress))
+            let files = try archive.open(timeline: timeline)
+            archiveNotices = files.freshnessNotices
+            store = try RecordedStore(archive: files.open(for: scope, progress: progress))
             return
         }
         if HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
         try directory.requireSupportedFormat()
-        let reader = Result { () throws(StorageError) in try ReadOnlyOpen.reader(of: directory) }
-        unconfirmedTail = try? reader.get().unconfirmedTail
-        store = try RecordedStore(directory, reader: reader, progress: progress)
+        let source = DirectorySource(directory)
+        freshness = source.freshness
+        store = try RecordedStore(directory, reader: source.reader, catalog: catalog, progress: progress)
     }
 
     /// The entries at the end of a directory's log that the view omits.
-    package var uncommittedTail: UncommittedTail? { store.uncommittedTail }
+    package var uncommittedTail: UncommittedTail? { freshness?.uncommittedTail(after: Index(lastIndex)) }
 
     /// Warnings for an operator about the result. A scan adds one for each state that it finds corrupt.
     package var notices: [String] {
         var notices = (store.skipped + store.states.failures).map { "not used: \($0)" }
-        if let staleness = store.staleness {
-            notices.append("changes after index \(store.lastIndex) may be missing: \(staleness)")
-        }
-        if let first = unconfirmedTail?.first {
-            notices.append(
-                "the changes from index \(first) on are unconfirmed: the recorder has not finished checking that etcd was not "
-                    + "restored before them. If it was, name an earlier moment")
-        }
         if isDiverged { notices.append("the state in \(path) differs from the majority's; prefer another member") }
-        return notices + [uncommittedTail?.omissionNotice].compactMap { $0 }
+        if let staleness = store.staleness {
+            return notices + ["changes after index \(store.lastIndex) may be missing: \(staleness)"]
+        }
+        return notices + (freshness?.notices(after: Index(lastIndex)) ?? archiveNotices)
     }
 
     // MARK: History

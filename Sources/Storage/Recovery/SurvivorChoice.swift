@@ -26,7 +26,7 @@ package struct Survivor: Sendable {
         self.path = path
         do throws(StorageError) {
             let directory = try ReadOnlyOpen.directory(path)
-            let log = try DirectoryReader.logOnly(directory)
+            let log = try DirectoryReader.logOnly(directory, allowsShortLog: true)
             (identity, last) = (log.identity, try log.verifiedTail(rows: 1).position)
             let findings = try Check.run(path, progress: progress).findings
             corruption = Check.Corruption(findings, in: path)

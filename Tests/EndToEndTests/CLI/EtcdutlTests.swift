@@ -49,6 +49,12 @@ struct EtcdutlTests {
         #expect(migrate.termination == .exit(1) && migrate.text.contains("etcliteutl export"), "\(migrate.text)")
     }
 
+    @Test func statusMentionsTheV2KeysThatItDoesNotCount() throws {
+        #expect(try !utl("snapshot", "status", snapshot).text.contains("v2"))
+        try #require(try server.client().put("/k", "v").isSuccess)
+        #expect(try utl("snapshot", "status", server.directory + "/member/snap/db").text.contains("v2 keys"))
+    }
+
     @Test func hashOfABackupOrADirectoryIsTheServers() throws {
         for revision in [3, 5] {
             let live = try ctl("endpoint hashkv --rev \(revision)").split(separator: ", ")[1].dropLast()

@@ -56,6 +56,43 @@ struct WrongClockTests {
         for run in runs { #expect(!run.succeeded && run.text.contains(/ambiguous.*may mean index \d+/), "\(run.text)") }
     }
 
+    @Test func listingsSpanAllThatAnAmbiguousTimeMayMean() throws {
+        let clock = try WrongClock(seconds: -3600)
+        let store = try RevertFixture(environment: clock.environment)
+        try store.put(["/k": "early"])
+        let moment = time()
+        try store.put(["/k": "late"])
+        try clock.set(seconds: 0)
+        try #require(try eventually { try hasRightTTL(store.v2.put("/probe", "v", ["ttl": "1000"]).text) })
+        let directory = store.server.directory
+        let texts = [
+            try store.ctl("history", "/k", "--since", moment), try store.ctl("history", "/k", "--until", moment),
+            try Program.etcliteutl("history", directory, "/k", "--v3", "--since", moment).text,
+            try Program.etcliteutl("log", directory, "--since", moment).text,
+            try Program.etcliteutl("log", directory, "--to", moment).text,
+        ]
+        for text in texts { #expect(text.contains("note: that time is ambiguous") && text.contains(/\blate\b/), "\(text)") }
+    }
+
+    @Test func recorderRecordsStepsOfItsClock() throws {
+        let (clock, files, store) = (try WrongClock(), try TestDirectory(), try RevertFixture())
+        let words = ["record", "--endpoints", "http://127.0.0.1:\(store.server.port)", "--data-dir", files("recording")]
+        let recorder = try Child(Program.offlineTool, words, environment: clock.environment, output: files("log"))
+        try #require(eventually(within: 60) { recorder.text.contains(" after revision ") }, "\(recorder.text)")
+        func record(_ value: String) throws {
+            try store.put(["/k": value])
+            try #require(try eventually { try Program.etcliteutl("get", files("recording"), "/k").text == value + "\n" })
+        }
+        try clock.set(seconds: 7200)
+        try record("ahead")
+        try clock.set(seconds: 0)
+        try record("good")
+        let moment = time(in: 0.001)
+        try record("bad")
+        #expect(try Program.etcliteutl("log", files("recording")).text.ranges(of: " step ").count == 2)
+        #expect(try Program.etcliteutl("get", files("recording"), "/k", "--at", moment).text == "good\n")
+    }
+
     @Test func oneRunWithASlowClockEndsNoTTL() throws {
         let (clock, store) = (try WrongClock(seconds: -7200), try RevertFixture())
         try store.v2.put("/old", "v", ["ttl": "1000"])

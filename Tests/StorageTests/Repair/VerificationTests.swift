@@ -1,5 +1,6 @@
 import Codec
 import Glibc
+import HistoryStore
 import Raft
 import RaftLog
 import SQLite
@@ -152,15 +153,16 @@ struct DataDirectoryTests {
         #expect(try WALFile.inspect(ofState: log).isCorrupted)
     }
 
-    @Test func logWithUnreadableEndMarkerOpensOnlyForSalvage() throws {
+    @Test func logWithUnreadableEndMarkerOpensOnlyWithANote() throws {
         let files = DataDirectory(path: path)
         try FileOperations.makeDirectories(files.member)
         try LogStore.create(files.log, identity: Identity(member: MemberID(1), cluster: ClusterID(1), origin: "test"))
         try FileOperations.makeDirectories(LogFiles.endMarkerPath(of: files.log) + "/entry")
         #expect(throws: StorageError.self) { try DirectoryReader.logOnly(files) }
-        var errors = 0
-        _ = try DirectoryReader.logOnly(files) { _ in errors += 1 }
-        #expect(errors == 1)
+        let source = DirectorySource(files)
+        #expect(throws: Never.self) { try source.log.get() }
+        #expect(source.freshness.lossNotice?.contains("cannot be verified") == true)
+        #expect(throws: StorageError.self) { try source.freshness.requireCompleteLog() }
     }
 
     @Test func fullDiskWithoutBallastIsReportedAsFull() throws {

@@ -62,7 +62,7 @@ struct ReplayCommand: ParsableCommand {
             ("revision", "\(state.revisions.current)\(bump)"), ("v2 index", "\(state.keysIndex)\(bump)"),
             ("state hash", state.hash.hex), ("verification", report.replay.verificationText),
         ])
-        printRetainedTail(report.uncommittedTail)
+        if replay.to == nil { printRetainedTail(report.uncommittedTail) }
     }
 }
 
@@ -90,6 +90,7 @@ struct CompactCommand: ParsableCommand {
 
     func run() throws {
         let report = try Compaction.run(directory, into: into, progress: common.progressReporter())
+        report.notices.forEach(Output.note)
         if common.json {
             return Output.print(json: [
                 "directory": report.directory, "appliedIndex": report.state.applied.index.value,

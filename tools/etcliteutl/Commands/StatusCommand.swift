@@ -36,6 +36,7 @@ struct StatusCommand: ParsableCommand {
             guard !error.isIOFailure, !error.isNewerFormat, DataDirectory(path: path).isInitialised else { throw error }
             throw Remedy.error(error.description, in: path)
         }
+        status.notices.forEach(Output.note)
         if common.json { return Output.print(json: status.json) }
         Output.print(table: rows(status))
     }

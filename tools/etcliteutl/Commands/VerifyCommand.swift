@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import History
 import OperatorText
 import Presentation
 import Recovery
@@ -27,6 +28,10 @@ struct VerifyCommand: ParsableCommand {
 
     @Option(help: ArgumentHelp("Verify only this timeline of the archive.", valueName: "id"))
     var timeline: String?
+
+    @Option(
+        help: Moment.help("Verify an archive only from the last base snapshot before this moment on"), transform: Moment.option)
+    var since: Moment?
 
     @Option(
         help: ArgumentHelp(
@@ -57,6 +62,7 @@ struct VerifyCommand: ParsableCommand {
 
     private func verifyDirectory() throws -> Verdict {
         guard timeline == nil else { throw StorageError.rejected("\(source) is not an archive; omit --timeline") }
+        guard since == nil else { throw StorageError.rejected("\(source) is not an archive; omit --since") }
         let result = try Check.run(source, progress: common.progressReporter())
         let facts: JSONValue = [
             "entries": result.entries, "firstIndex": result.first?.value, "lastIndex": result.last?.value,
@@ -85,7 +91,7 @@ struct VerifyCommand: ParsableCommand {
         let result = try StandardStreams.withInput(source, in: scratchDir) { path in
             try RestoreVerification(
                 path, remote: remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" }), timeline: timeline,
-                scratchParent: scratchDir, progress: common.progressReporter())
+                since: since, scratchParent: scratchDir, progress: common.progressReporter())
         }
         let details: JSONValue =
             result.timelines.isEmpty

@@ -1,6 +1,7 @@
 import GoCompat
 import HTTPTransport
 import History
+import HistoryStore
 import Kubernetes
 import NIOCore
 import Presentation
@@ -31,6 +32,8 @@ final class UIResponder: HTTPResponder {
     /// The view of a backup or an archive, which is costly to verify. A directory is opened for each request instead, because a read
     /// transaction would make the WAL of its server grow, and a server may start at any time.
     private var keptView: StoreView?
+    /// The headers of a directory's closed segments, which each request would otherwise read again.
+    private var catalog: SegmentCatalog?
     private lazy var search = AccidentSearch(prefix: source.layout.prefix)
 
     static func makeToken() -> String { Hex.encoded((0..<16).map { _ in UInt8.random(in: .min ... .max) }) }
@@ -74,7 +77,9 @@ final class UIResponder: HTTPResponder {
 
     private func openView() throws(StorageError) -> StoreView {
         if let keptView { return keptView }
-        let view = try StoreView(source.path, timeline: source.timeline)
+        let known = catalog.take() ?? SegmentCatalog(directory: DataDirectory(path: source.path).history)
+        let view = try StoreView(source.path, timeline: source.timeline, catalog: known)
+        catalog = known
         if view.kind != .directory { keptView = view }
         return view
     }
@@ -85,6 +90,8 @@ final class UIResponder: HTTPResponder {
         switch query.path {
         case "api/reopen":
             if keptView?.kind == .archive { keptView = nil }
+            // The directory may have been replaced by one whose files have the same names.
+            catalog = nil
             return .null
         case "api/stores": return try KeyQueries(scope: scope()).stores()
         case "api/accidents":

@@ -5,7 +5,7 @@ package enum WallClock {
     /// From an arbitrary origin.
     package static var monotonic: Int64 { read(CLOCK_MONOTONIC) }
     /// Like `monotonic`, but it also counts while the host is suspended.
-    static var bootTime: Int64 { read(CLOCK_BOOTTIME) }
+    package static var bootTime: Int64 { read(CLOCK_BOOTTIME) }
     /// Since 1970 UTC. It jumps when the date is set.
     package static var systemTime: Int64 { read(CLOCK_REALTIME) }
     package static var threadCPUTime: Int64 { read(CLOCK_THREAD_CPUTIME_ID) }

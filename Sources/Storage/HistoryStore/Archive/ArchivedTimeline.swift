@@ -1,7 +1,6 @@
 import History
 import Raft
 import StateStore
-import StateTransfer
 import StorageFiles
 
 /// One timeline of an archive, as listed at one moment. It chooses files by their names, and opens as few as it can.
@@ -32,8 +31,8 @@ package final class ArchivedTimeline {
     /// Set if names do not suffice: that of an open segment lacks its end, and a member renames its files at any time.
     private(set) var whole: HistoryDirectory?
 
-    /// Set for the history of a member or a recorder that was killed with entries which only its log has.
-    package private(set) var unflushedNotice: String?
+    /// For the history of a member or a recorder, the notes on what it lacks of the latest state.
+    package private(set) var freshnessNotices: [String] = []
 
     /// - Parameter path: A member's history directory may be given too.
     package init(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) {
@@ -42,7 +41,8 @@ package final class ArchivedTimeline {
         timeline = Archive.timeline(of: path)
         // `history` itself may be a link to another disk, or the path a link to it.
         let owner = [path, FileOperations.resolved(path)].compactMap(Self.owner(ofHistory:)).first
-        if let owner { DirectoryReader.requestFlush(of: owner) }
+        let member = FileSystem.simulated == nil ? owner.map { DirectorySource($0) } : nil
+        member?.requestFlush()
         names = try source.list(directory)
         let start = prefix?.description ?? ""
         var encoded: [(file: HistoryFile, name: String)] = []
@@ -62,13 +62,7 @@ package final class ArchivedTimeline {
         listed.sort { $0.start < $1.start }
         if let owner {
             whole = try HistoryDirectory(of: owner, cluster: nil)
-            if FileSystem.simulated == nil, owner.lockHolder == .unlocked, let end = whole?.windows.last?.end.index,
-                let last = try? DirectoryReader.logOnly(owner).last(), last.value > end
-            {
-                unflushedNotice =
-                    "the history ends at index \(end), but the log beside it goes on to \(last); for the latest state, "
-                    + "restore the result of: etcliteutl backup \(owner.path) FILE"
-            }
+            freshnessNotices = member?.freshness.notices(after: Index(whole?.windows.last?.end.index ?? 0)) ?? []
         } else if listed.contains(where: \.isOpen) {
             whole = try open()
         }
@@ -267,20 +261,33 @@ package final class ArchivedTimeline {
             }
             return (files.last { !$0.isBase }?.end ?? 0)...UInt64.max
         case .time(let time):
-            // The time of day is monotonic only between two steps.
-            let found = try boundaries { [$0.maxTime > time ? 1 : 0, $0.totalClockSteps] }
+            // The time of day is monotonic only between two steps, and a segment with a step has times of both sides.
+            let found = try boundaries { [$0.maxTime > time ? 1 : 0, $0.hasClockSteps ? 1 : 0, $0.totalClockSteps] }
             guard let crossing = found.firstIndex(where: { $0.segment.maxTime > time }) else {
                 return (files.last { !$0.isBase }?.end ?? 0)...UInt64.max
             }
+            if found.contains(where: \.segment.hasClockSteps), let range = narrowRange(around: time) { return range }
             let horizon = Int128(found[crossing].segment.maxTime) + TimeSearch.maxDoubt
             let last = found.lastIndex { Int128(min($0.before?.maxTime ?? 0, $0.segment.minTime)) <= horizon } ?? crossing
             let doubtful = found[crossing...max(crossing, last)]
             // A step may reverse the one before it, which `TimeSearch` must then see too.
             let previous = found[..<crossing].last { $0.segment.hasClockSteps }
             let first = doubtful.contains { $0.segment.hasClockSteps } ? previous : nil
-            return Self.range(from: first ?? found[crossing], to: found[max(crossing, last)])
+            let range = Self.range(from: first ?? found[crossing], to: found[max(crossing, last)])
+            // If the clock has gone back for good, the time may lie after the last entry.
+            return found.last?.segment.maxTime ?? 0 > time ? range : range.lowerBound...UInt64.max
         }
         return (try outline().windows.last?.end.index ?? 0)...UInt64.max
+    }
+
+    /// Resolves a time with only the segments that the bisection has read, which include those with steps. A clock that once jumped
+    /// over the time would otherwise have all files since then opened. Nil unless the files at the result lead to it again.
+    private func narrowRange(around time: Int64) -> ClosedRange<UInt64>? {
+        guard let sparse = try? RecordedHistory(listed.compactMap { segments[$0] }),
+            let index = try? sparse.index(at: .time(time), in: .v3)
+        else { return nil }
+        let range = index...(index == sparse.windows.last?.end.index ? UInt64.max : index)
+        return (try? open(range, withBases: false).history.index(at: .time(time), in: .v3)) == index ? range : nil
     }
 
     private static func range(from first: Boundary, to last: Boundary) -> ClosedRange<UInt64> {

@@ -16,7 +16,6 @@ package struct RecordedStore {
     package private(set) var lastIndex: UInt64
     /// Set if the source has, or may have, committed entries after `lastIndex`.
     package private(set) var staleness: StorageError?
-    package private(set) var uncommittedTail: UncommittedTail?
     /// The errors of the files that are left out.
     package private(set) var skipped: [StorageError]
 
@@ -34,10 +33,14 @@ package struct RecordedStore {
 
     /// - Parameter reader: The directory's databases, or the error with which they failed to open. The history then takes their
     ///   place as far as it can.
-    package init(_ directory: DataDirectory, reader: Result<DirectoryReader, StorageError>, progress: ProgressReport?)
-        throws(StorageError)
-    {
-        do { try self.init(reader.get(), progress) } catch { try self.init(directory, failingWith: error, progress) }
+    /// - Parameter catalog: See `HistoryDirectory.init`.
+    package init(
+        _ directory: DataDirectory, reader: Result<DirectoryReader, StorageError>, catalog: SegmentCatalog? = nil,
+        progress: ProgressReport?
+    ) throws(StorageError) {
+        do { try self.init(reader.get(), catalog, progress) } catch {
+            try self.init(directory, failingWith: error, catalog, progress)
+        }
     }
 
     private init(_ files: HistoryDirectory?, tail: SegmentCatalog.Item?, stored: (reader: StateReader, mark: StateMark)?)
@@ -60,7 +63,7 @@ package struct RecordedStore {
 
     // MARK: With the state database
 
-    private init(_ reader: DirectoryReader, _ progress: ProgressReport?) throws(StorageError) {
+    private init(_ reader: DirectoryReader, _ catalog: SegmentCatalog?, _ progress: ProgressReport?) throws(StorageError) {
         let stored = (reader: reader.stateReader, mark: StateMark(try reader.stateReader.state()))
         func recordTail() throws(StorageError) -> SegmentCatalog.Item? {
             let recorder = try TailRecorder(stored.reader)
@@ -71,7 +74,7 @@ package struct RecordedStore {
         var tail: SegmentCatalog.Item?
         do throws(StorageError) {
             // The segments are listed after the state database was opened, so they reach at least as far.
-            let files = try HistoryDirectory(of: reader.directory, cluster: reader.log.identity.cluster)
+            let files = try HistoryDirectory(of: reader.directory, cluster: reader.log.identity.cluster, catalog: catalog)
             try files.require(stored.mark, of: reader.directory.stateDatabase)
             if !files.windows.contains(where: { $0.contains(stored.mark.index) && $0.contains(committed) }) {
                 tail = try recordTail()
@@ -83,9 +86,8 @@ package struct RecordedStore {
             try self.init(nil, tail: tail, stored: stored)
             skipped.append(error)
         }
-        // A running member may have recorded more since its log was read. Otherwise such entries are not this log's.
+        // A running member may have recorded more since its log was read. Otherwise such entries may not be this log's.
         if lastIndex > last, reader.directory.lockHolder == .unlocked { lastIndex = committed }
-        uncommittedTail = UncommittedTail(committed: Index(lastIndex), last: Index(last))
     }
 
     // MARK: Without it
@@ -93,24 +95,21 @@ package struct RecordedStore {
     /// The most segment bytes that are applied in memory to reach the entries that only the log has.
     private static let maxReplayedBytes = 128 << 20
 
-    private init(_ directory: DataDirectory, failingWith failure: StorageError, _ progress: ProgressReport?) throws(StorageError)
-    {
-        let log = try? DirectoryReader.logOnly(directory)
-        guard let files = try? HistoryDirectory(of: directory, cluster: log?.identity.cluster), let end = files.windows.last?.end
+    private init(
+        _ directory: DataDirectory, failingWith failure: StorageError, _ catalog: SegmentCatalog?, _ progress: ProgressReport?
+    ) throws(StorageError) {
+        let log = try? DirectoryReader.logOnly(directory, allowsShortLog: true)
+        guard let files = try? HistoryDirectory(of: directory, cluster: log?.identity.cluster, catalog: catalog),
+            let end = files.windows.last?.end
         else { throw failure }
         guard let log, let last = try? log.last(), last.value >= end.index else {
             try self.init(files, tail: nil, stored: try? RecordedStore.openState(of: directory, agreeingWith: files))
             staleness = failure
             return
         }
-        let caughtUp = last.value == end.index ? (nil, last) : try? RecordedStore.catchUp(files, with: log, progress)
-        try self.init(files, tail: caughtUp?.tail, stored: nil)
-        guard let caughtUp else {
-            staleness = failure
-            return
-        }
-        skipped.append(failure)
-        uncommittedTail = UncommittedTail(committed: caughtUp.committed, last: last)
+        let caughtUp = last.value == end.index ? [] : try? RecordedStore.catchUp(files, with: log, progress)
+        try self.init(files, tail: caughtUp?.first, stored: nil)
+        if caughtUp != nil { skipped.append(failure) } else { staleness = failure }
     }
 
     private static func openState(of directory: DataDirectory, agreeingWith files: HistoryDirectory) throws(StorageError)
@@ -122,10 +121,12 @@ package struct RecordedStore {
         return (reader, mark)
     }
 
-    /// Applies the last window from its newest base snapshot on, and then the log. Nil if they do not connect or are too large.
+    /// Applies the last window from its newest base snapshot on, and then the log.
+    ///
+    /// - Returns: The segment of the applied entries, if there are any; nil if the two do not connect or are too large.
     private static func catchUp(_ files: HistoryDirectory, with log: LogContents, _ progress: ProgressReport?)
         throws(StorageError)
-        -> (tail: SegmentCatalog.Item?, committed: Index)?
+        -> [SegmentCatalog.Item]?
     {
         guard let window = files.restorable.last, window.end == files.windows.last?.end,
             window.end.index >= log.compactionPoint.position.index.value
@@ -148,7 +149,7 @@ package struct RecordedStore {
         }
         guard try log.link(at: machine.applied.index).position == machine.applied else { return nil }
         try LogReplay.run(log, machine, upTo: log.knownCommitIndex(stored: StoredState(machine)), progress: progress)
-        return (try recorder.finish(as: log.identity), machine.applied.index)
+        return try recorder.finish(as: log.identity).map { [$0] } ?? []
     }
 }
 

@@ -64,12 +64,15 @@ package final class FullVerification {
     package private(set) var isVerifiedByReplay = false
 
     private let directory: DataDirectory
+    private let isResponsive: Bool
     private let progress: ProgressReport?
     /// Further findings would add nothing.
     private static let maxFindings = 50
 
-    package init(_ directory: DataDirectory, progress: ProgressReport? = nil) {
+    /// - Parameter isResponsive: See `Freshness.init`.
+    package init(_ directory: DataDirectory, isResponsive: Bool = true, progress: ProgressReport? = nil) {
         self.directory = directory
+        self.isResponsive = isResponsive
         self.progress = progress
         reportRemovedWALs()
         if MarkerFile.diverged.exists(in: directory) {
@@ -324,6 +327,10 @@ package final class FullVerification {
     private func checkConsistency(_ logConnection: Connection, _ stateConnection: Connection?) throws(StorageError) {
         let reader = try DirectoryReader(directory, stateConnection: stateConnection, logConnection: logConnection)
         if !reader.hasStateDatabase { notes.append("\(directory.stateDatabase) is missing; a server rebuilds it from the log") }
+        let stored = reader.hasStateDatabase ? try StoredState(reader.stateReader) : nil
+        let freshness = Freshness(of: directory, log: .success(reader.log), stored: stored, isResponsive: isResponsive)
+        reader.advanceCommitIndex(to: freshness.committed)
+        if let notice = freshness.recorderNotice { notes.append(notice) }
         let identity = reader.log.identity
         let start = try reader.stateReader.state()
         let current = try reader.currentState(progress)

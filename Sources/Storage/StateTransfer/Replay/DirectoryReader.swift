@@ -15,25 +15,30 @@ package final class DirectoryReader {
     /// The last entry. The checksum chain of the final entries has been verified.
     package let tail: ChainLink
     /// The last entry that is known to be committed. No later entry may be applied.
-    package let committed: Index
+    package private(set) var committed: Index
     /// The stored state; an empty one if `tree.db` is missing and the log was never compacted.
     package let stateReader: StateReader
     /// False when `tree.db` is missing.
     package let hasStateDatabase: Bool
     package let maxV2Events: Int
 
-    package convenience init(_ directory: DataDirectory) throws(StorageError) {
+    /// - Parameter allowsShortLog: Accepts a log that ends before its end marker or the state database. The caller must report that.
+    package convenience init(_ directory: DataDirectory, allowsShortLog: Bool = false) throws(StorageError) {
         let connection =
             FileOperations.kind(directory.stateDatabase) == nil
             ? nil : try directory.openReadOnly(directory.stateDatabase, Schema.state)
-        let endMarker = try directory.logEndMarker()
+        let endMarker = allowsShortLog ? nil : try directory.logEndMarker()
         try DirectoryReader.inspectWAL(directory)
-        try self.init(directory, stateConnection: connection, logConnection: directory.openReadOnly(directory.log, Schema.log))
-        try LogEndMarker.require(endMarker, isReachedBy: log)
+        try self.init(
+            directory, stateConnection: connection, logConnection: directory.openReadOnly(directory.log, Schema.log),
+            allowsShortLog: allowsShortLog)
+        if let endMarker { try LogEndMarker.require(endMarker, isReachedBy: log) }
     }
 
     /// `stateConnection` is nil if the state database is missing or must not be used.
-    package init(_ directory: DataDirectory, stateConnection: Connection?, logConnection: Connection) throws(StorageError) {
+    package init(
+        _ directory: DataDirectory, stateConnection: Connection?, logConnection: Connection, allowsShortLog: Bool = false
+    ) throws(StorageError) {
         self.directory = directory
         log = try LogContents(logConnection)
         tail = try log.verifiedTail(rows: LogStore.quickCheckRows)
@@ -57,11 +62,19 @@ package final class DirectoryReader {
         }
         let stored = try StoredState(stateReader)
         maxV2Events = stored.maxV2Events
-        try Verification.compare(
-            applied: stored.state.applied, compactionPoint: log.compactionPoint.position, tail: tail.position,
-            file: directory.stateDatabase, log: log)
+        // The log cannot confirm a state that is ahead of it, so that must at least be of this member's cluster.
+        let member = log.identity.member
+        let isOwn = stored.configuration.voters.contains(member) || stored.configuration.learners.contains(member)
+        if !(allowsShortLog && isOwn && stored.state.applied.index > tail.position.index) {
+            try Verification.compare(
+                applied: stored.state.applied, compactionPoint: log.compactionPoint.position, tail: tail.position,
+                file: directory.stateDatabase, log: log)
+        }
         committed = try log.knownCommitIndex(stored: stored)
     }
+
+    /// Takes a proof from outside the two databases that the log is committed up to `index`.
+    package func advanceCommitIndex(to index: Index) { committed = max(committed, min(index, tail.position.index)) }
 
     /// Must precede opening the log.
     private static func inspectWAL(_ directory: DataDirectory) throws(StorageError) {
@@ -82,9 +95,7 @@ package final class DirectoryReader {
     }
 
     /// The time of the newest entry, in nanoseconds since 1970 UTC; nil if no entry in the log has one.
-    package func newestTime() throws(StorageError) -> Int64? {
-        try log.connection.integer("SELECT time FROM log WHERE time <> 0 ORDER BY \"index\" DESC LIMIT 1")
-    }
+    package func newestTime() throws(StorageError) -> Int64? { try log.time(at: tail.position.index) }
 
     /// The number of entries in the log.
     package var entryCount: UInt64 {
@@ -100,35 +111,21 @@ package final class DirectoryReader {
 extension DirectoryReader {
     /// Opens only the log, regardless of the condition of the state database.
     ///
-    /// - Parameter onReadError: If set, an error from reading the end marker or inspecting the WAL is reported there instead.
-    package static func logOnly(_ directory: DataDirectory, onReadError: ((StorageError) -> Void)? = nil) throws(StorageError)
-        -> LogContents
-    {
-        func tolerate(_ error: StorageError) throws(StorageError) {
+    /// - Parameters:
+    ///   - allowsShortLog: Ignores the end marker. The caller must report what that shows.
+    ///   - onReadError: If set, an error from inspecting the WAL is reported there instead.
+    package static func logOnly(
+        _ directory: DataDirectory, allowsShortLog: Bool = false, onReadError: ((StorageError) -> Void)? = nil
+    ) throws(StorageError) -> LogContents {
+        let endMarker = allowsShortLog ? nil : try directory.logEndMarker()
+        do { try inspectWAL(directory) } catch {
             guard case .failed = error, let onReadError else { throw error }
             onReadError(error)
         }
-        var endMarker: [UInt8] = []
-        do { endMarker = try directory.logEndMarker() } catch { try tolerate(error) }
-        do { try inspectWAL(directory) } catch { try tolerate(error) }
         let log = try LogContents(directory.openReadOnly(directory.log, Schema.log))
         try log.requireHardState(consistentWith: log.verifiedTail(rows: LogStore.quickCheckRows))
-        try LogEndMarker.require(endMarker, isReachedBy: log)
+        if let endMarker { try LogEndMarker.require(endMarker, isReachedBy: log) }
         return log
-    }
-
-    /// Has a running member or recorder flush, for a command that does not apply the log. If that fails, the command reads what
-    /// the files have.
-    package static func requestFlush(of directory: DataDirectory) {
-        guard FileSystem.simulated == nil, directory.lockHolder != .unlocked else { return }
-        let signal = FlushSignal(directory)
-        signal.requestUnloggedChanges()
-        // A recorder flushes no unconfirmed entry.
-        func target(_ reader: DirectoryReader) -> Index {
-            MarkerFile.recording.exists(in: directory) ? reader.log.hardState.commit : reader.committed
-        }
-        guard let committed = try? target(DirectoryReader(directory)) else { return }
-        signal.request { (try? storedState(directory).state.applied.index) ?? committed >= committed }
     }
 
     /// Reads only the position and configuration of the state database, without opening the log.
@@ -138,6 +135,12 @@ extension DirectoryReader {
 }
 
 extension LogContents {
+    /// The time of the last entry up to `index` that has one; nil if the log has no such entry.
+    package func time(at index: Index) throws(StorageError) -> Int64? {
+        try connection.integer(
+            "SELECT time FROM log WHERE \"index\" <= \(index.value) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
+    }
+
     /// Throws unless the log has every entry after `state`.
     package func requireCoverage(of state: StateMetadata, file: String) throws(StorageError) {
         try Verification.compare(

@@ -5,7 +5,7 @@ import StateStore
 import StorageFiles
 
 extension LogContents {
-    /// The highest index that this member's files prove to be committed. The cluster may have committed more.
+    /// The highest index that this member's databases prove to be committed. `Freshness` adds what its history proves.
     ///
     /// Four facts count: the commit index in the hard state, the `CommitMarker`, the applied index of the state database, and a
     /// configuration in which this member is the only voter. No other member can become leader then, so its log is final up to and

@@ -26,7 +26,7 @@ package final class FlushSignal {
 
     package var isRequested: Bool { isHeldElsewhere(.requested) }
 
-    /// Set by a recorder while it has changes only in memory.
+    /// Set by a recorder while it may have changes that are not in its log: in memory, or on their way from etcd.
     package var hasUnloggedChanges = false {
         didSet { if hasUnloggedChanges != oldValue { hold(.unlogged, hasUnloggedChanges) } }
     }
@@ -35,17 +35,18 @@ package final class FlushSignal {
 
     package func setRequested(_ isRequested: Bool) { hold(.requested, isRequested) }
 
-    /// Returns when a recorder has logged all that it had received.
-    package func requestUnloggedChanges() { request { !isHeldElsewhere(.unlogged) } }
+    /// Waits until a recorder has logged all that it had received. Returns false if it has not responded in time.
+    package func requestUnloggedChanges() -> Bool { request { !isHeldElsewhere(.unlogged) } }
 
-    /// Asks for a flush unless `isDone`, and waits for that with a time limit.
-    package func request(until isDone: () -> Bool) {
+    /// Asks for a flush unless `isDone`, and waits for that. Returns false at the time limit.
+    package func request(until isDone: () -> Bool) -> Bool {
         defer { setRequested(false) }
         for _ in 0..<Self.maxPolls {
-            if isDone() { return }
+            if isDone() { return true }
             setRequested(true)
             usleep(Self.pollMicroseconds)
         }
+        return false
     }
 
     private func hold(_ byte: Byte, _ isHeld: Bool) { _ = control(Self.setLock, byte, type: isHeld ? F_RDLCK : F_UNLCK) }

@@ -9,7 +9,9 @@ extension V3 {
                 throw CommandError(v3: "accepts 1 arg(s), received \(invocation.arguments.count)")
             }
             invocation.console.startProgress("hashing")
-            let found = try SavedSnapshot(invocation.arguments[0]).hash(revision: invocation.flags.int("rev"))
+            let snapshot = try SavedSnapshot(invocation.arguments[0])
+            let found = try snapshot.hash(revision: invocation.flags.int("rev"))
+            for notice in snapshot.notices { invocation.console.errorLine("note: \(notice)") }
             let row = ["\(found.hash)", "\(found.revision)", "\(found.compacted)"]
             try invocation.printer.print(
                 simple: { $0.add(rows: [row]) },

@@ -124,7 +124,13 @@ extension V3 {
         @Sendable static func status(_ invocation: Invocation) async throws {
             let path = try invocation.singleArgument("snapshot status requires exactly one argument")
             invocation.console.startProgress("verifying the snapshot")
-            let found = try SavedSnapshot(path).status()
+            let snapshot = try SavedSnapshot(path)
+            let found = try snapshot.status()
+            for notice in snapshot.notices { invocation.console.errorLine("note: \(notice)") }
+            if found.nodes > 0 {
+                invocation.console.errorLine(
+                    "note: only v3 keys are counted; the number of v2 keys and directories in this backup is \(found.nodes)")
+            }
             let (hash, revision, keys, bytes) = (found.hash, found.revision, found.keys, Int64(found.bytes))
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
