@@ -14,7 +14,7 @@ struct ClientConnectionTests {
 
     init() throws {
         let url = try HTTPURL(parsing: "http://server/t/Echo")
-        connection = GRPCClientConnection(to: url)
+        connection = GRPCClientConnection(to: url, keepAlive: .init(interval: .seconds(2), timeout: .seconds(6)))
         call = GRPCClientCall(url, [:], [[1]], halfCloses: true, maxMessageBytes: 100)
         channel = EmbeddedChannel(handler: connection)
         connection.begin(call, until: .distantFuture)
@@ -64,6 +64,44 @@ struct ClientConnectionTests {
         try send(FrameType.goAway, ByteBuffer(integer: 0x7fff_ffff << 32 as UInt64))
         try sendSuccess()
         #expect(!connection.isOpen)
+    }
+
+    /// Advances the time, and returns the number of pings that were sent.
+    private func pings(within seconds: Int64) throws -> Int {
+        while try channel.readOutbound(as: ByteBuffer.self) != nil {}
+        channel.embeddedEventLoop.advanceTime(by: .seconds(seconds))
+        var count = 0
+        while let frame = try channel.readOutbound(as: ByteBuffer.self) {
+            if FrameHeader(frame)?.type == FrameType.ping { count += 1 }
+        }
+        return count
+    }
+
+    @Test func silentServerIsPingedEveryTenSecondsAndThenGivenUp() throws {
+        try send(FrameType.settings)
+        #expect(try pings(within: 9) == 0 && pings(within: 1) == 1)
+        try send(FrameType.ping, flags: FrameFlag.endStream, ByteBuffer(integer: 0 as UInt64))
+        #expect(try pings(within: 9) == 0 && pings(within: 6) == 1 && connection.isOpen)
+        #expect(try pings(within: 1) == 0 && !connection.isOpen)
+        #expect(mayRepeat() == false)
+    }
+
+    @Test func laggingConsumerDoesNotMakeTheServerLookDead() throws {
+        try send(FrameType.settings)
+        var writer = HPACKWriter()
+        var block = ByteBuffer()
+        writer.write([(":status", "200")], into: &block)
+        try send(FrameType.headers, flags: FrameFlag.endHeaders, stream: 1, block)
+        for _ in 0..<4 { try send(FrameType.data, stream: 1, ByteBuffer(repeating: 0, count: 16384)) }
+        #expect(try pings(within: 60) == 0 && connection.isOpen)
+        connection.close(CancellationError())
+    }
+
+    @Test func idleConnectionIsNotPinged() throws {
+        try send(FrameType.settings)
+        try sendSuccess()
+        #expect(try pings(within: 20) == 0 && connection.isIdle)
+        connection.close(CancellationError())
     }
 
     @Test func idleConnectionSurvivesALateReset() throws {

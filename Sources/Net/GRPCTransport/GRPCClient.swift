@@ -21,14 +21,53 @@ package struct GRPCClient: Sendable {
         }
     }
 
+    /// The HTTP/2 pings by which a call notices a dead connection.
+    package struct KeepAlive: Sendable {
+        /// The silence after which a ping is sent.
+        let interval: TimeAmount
+        /// The further silence after which the connection is closed.
+        let timeout: TimeAmount
+
+        /// - Parameter interval: Raised to 10 s, as in grpc-go. A server closes the connection of a client that pings too often.
+        package init(interval: Duration, timeout: Duration) {
+            self.interval = TimeAmount(max(interval, .seconds(10)))
+            self.timeout = TimeAmount(timeout)
+        }
+    }
+
     package let http: HTTPClient
     private let maxMessageBytes: Int
+    private let keepAlive: KeepAlive?
     private let connections: NIOLoopBoundBox<[GRPCClientConnection]>
 
     /// - Parameter http: Opens the connections.
-    package init(http: HTTPClient, maxMessageBytes: Int) {
-        (self.http, self.maxMessageBytes) = (http, maxMessageBytes)
+    package init(http: HTTPClient, maxMessageBytes: Int, keepAlive: KeepAlive? = nil) {
+        self.http = http
+        self.maxMessageBytes = maxMessageBytes
+        self.keepAlive = keepAlive
         connections = .makeBoxSendingValue([], eventLoop: http.eventLoop)
+    }
+
+    /// Returns when an idle connection has received the server's SETTINGS. The next call uses it.
+    ///
+    /// - Throws: `Failure`, `HTTPClientError` or `CancellationError`.
+    package func connect(to url: HTTPURL, deadlines: HTTPClientDeadlines) async throws {
+        let deadline = deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture
+        let opened = http.eventLoop.flatSubmit { connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline) }
+        do {
+            try await opened.flatMap { $0.value.awaitSettings(until: deadline, on: http.eventLoop) }.getAbandoningOnCancel()
+        } catch {
+            opened.whenSuccess { $0.value.closeIfUnused() }
+            throw error
+        }
+    }
+
+    package func hasIdleConnection(to url: HTTPURL) async throws -> Bool {
+        try await http.eventLoop.submit { !idleConnections(to: url).isEmpty }.get()
+    }
+
+    package func closeIdleConnections(to url: HTTPURL) {
+        http.eventLoop.execute { for connection in idleConnections(to: url) { connection.closeIfUnused() } }
     }
 
     /// Sends the messages and passes each response message to `consume`, until it returns false or the call ends.
@@ -47,16 +86,17 @@ package struct GRPCClient: Sendable {
     ) async throws {
         try Task.checkCancellation()
         let (loop, deadline) = (http.eventLoop, deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture)
-        let call = try await loop.flatSubmit {
+        let begun = loop.flatSubmit {
             connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline).map { connection in
                 let call = GRPCClientCall(url, metadata, messages, halfCloses: halfCloses, maxMessageBytes: maxMessageBytes)
                 call.isIdempotent = isIdempotent
                 connection.value.begin(call, until: deadline)
                 return NIOLoopBound(call, eventLoop: loop)
             }
-        }.get()
-        @Sendable func cancel() { loop.execute { call.value.connection?.close(CancellationError()) } }
+        }
+        @Sendable func cancel() { begun.whenSuccess { $0.value.connection?.close(CancellationError()) } }
         defer { cancel() }
+        let call = try await begun.getAbandoningOnCancel()
         try await withTaskCancellationHandler(
             operation: {
                 while let batch = try await loop.flatSubmit({ call.value.nextMessages(on: loop) }).get() {
@@ -68,17 +108,23 @@ package struct GRPCClient: Sendable {
             }, onCancel: cancel)
     }
 
+    /// Runs on the event loop.
+    private func idleConnections(to url: HTTPURL) -> [GRPCClientConnection] {
+        let server = url.with(target: "")
+        return connections.value.filter { $0.isIdle && $0.server == server }
+    }
+
     /// Returns an idle connection, or opens one. Runs on the event loop.
     private func connection(to url: HTTPURL, timeout: TimeAmount, deadline: NIODeadline)
         -> EventLoopFuture<NIOLoopBound<GRPCClientConnection>>
     {
         let (loop, server) = (http.eventLoop, url.with(target: ""))
-        if let idle = connections.value.first(where: { $0.isIdle && $0.server == server }) {
+        if let idle = idleConnections(to: url).first {
             return loop.makeSucceededFuture(NIOLoopBound(idle, eventLoop: loop))
         }
         return http.dial(url, timeout: min(timeout, deadline - .now()), isHTTP2: true, options: { $0 }, initialize: { _ in })
             .flatMapThrowing { channel in
-                let connection = GRPCClientConnection(to: server)
+                let connection = GRPCClientConnection(to: server, keepAlive: keepAlive)
                 try channel.pipeline.syncOperations.addHandler(connection)
                 connections.value = connections.value.filter(\.isOpen) + [connection]
                 return NIOLoopBound(connection, eventLoop: loop)
@@ -86,5 +132,18 @@ package struct GRPCClient: Sendable {
                 throw NIODeadline.now() < deadline
                     ? HTTPClientError(dialling: error, to: url) : .timedOut(.total, address: url.hostHeader)
             }
+    }
+}
+
+extension EventLoopFuture where Value: Sendable {
+    /// Like `get`, but throws as soon as the task is cancelled. A dial cannot be stopped, and may take its whole timeout.
+    fileprivate func getAbandoningOnCancel() async throws -> Value {
+        let promise = eventLoop.makePromise(of: Value.self)
+        cascade(to: promise)
+        return try await withTaskCancellationHandler {
+            try await promise.futureResult.get()
+        } onCancel: {
+            promise.fail(CancellationError())
+        }
     }
 }

@@ -27,7 +27,14 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
     private var context: ChannelHandlerContext?
     private var state = State.idle
     private var hasSettings = false
+    /// Completed by the server's SETTINGS.
+    private var readiness: EventLoopPromise<Void>?
     private var call: GRPCClientCall?
+    private let keepAlive: GRPCClient.KeepAlive?
+    /// Runs only during a call, because a server takes pings on an idle connection for abuse.
+    private var pingTimer: Scheduled<Void>?
+    private var silentSince = NIODeadline.distantPast
+    private var isPingUnanswered = false
     /// The call's deadline, or the idle timeout.
     private var timer: Scheduled<Void>?
     /// The stream of the current or next call, and the last one that the server accepts.
@@ -40,10 +47,11 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
     private var (encoder, decoder) = (HPACKWriter(), HeaderDecoder())
 
     var isOpen: Bool { context != nil }
-    var isIdle: Bool { isOpen && call == nil }
+    var isIdle: Bool { isOpen && call == nil && readiness == nil }
 
-    package init(to server: HTTPURL) {
+    package init(to server: HTTPURL, keepAlive: GRPCClient.KeepAlive? = nil) {
         self.server = server
+        self.keepAlive = keepAlive
         decoder.maxListBytes = Self.maxHeaderBytes
         output.writeString("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         output.writeFrameHeader(12, FrameType.settings)
@@ -57,12 +65,31 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
     package func begin(_ call: GRPCClientCall, until deadline: NIODeadline) {
         (self.call, call.connection) = (call, self)
         scheduleClose(at: deadline)
+        noteLiveness()
+        checkLiveness()
         send()
+    }
+
+    /// Sends the preface, and succeeds when the server has answered with its SETTINGS.
+    func awaitSettings(until deadline: NIODeadline, on loop: any EventLoop) -> EventLoopFuture<Void> {
+        guard isOpen else { return loop.makeFailedFuture(unprocessed("EOF")) }
+        if hasSettings { return loop.makeSucceededVoidFuture() }
+        let promise = readiness ?? loop.makePromise(of: Void.self)
+        readiness = promise
+        scheduleClose(at: deadline)
+        send()
+        return promise.futureResult
+    }
+
+    func closeIfUnused() {
+        if call == nil { close(CancellationError()) }
     }
 
     /// Closes the connection, and fails its call with the error.
     func close(_ error: any Error) {
         timer.take()?.cancel()
+        pingTimer.take()?.cancel()
+        readiness.take()?.fail(error)
         call.take()?.end(.failure(error))
         context.take()?.close(promise: nil)
     }
@@ -77,6 +104,30 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
     /// The error for a call that the server has not processed, and that is therefore safe to repeat.
     private func unprocessed(_ reason: String) -> HTTPClientError {
         .connectFailed(address: server.address.description, reason: reason)
+    }
+
+    // MARK: Pings
+
+    private func noteLiveness() {
+        silentSince = context?.eventLoop.now ?? silentSince
+        isPingUnanswered = false
+    }
+
+    /// Pings a silent server, or gives it up if it has ignored the ping.
+    private func checkLiveness() {
+        pingTimer.take()?.cancel()
+        guard let keepAlive, let call, let loop = context?.eventLoop else { return }
+        // While the consumer lags, nothing is read, so the silence is not the server's.
+        if !call.wantsInput { noteLiveness() }
+        if isPingUnanswered {
+            return handleLoss(.connectionBroken(reason: "keepalive ping failed to receive ACK within timeout"))
+        }
+        isPingUnanswered = loop.now >= silentSince + keepAlive.interval
+        let next = isPingUnanswered ? loop.now + keepAlive.timeout : silentSince + keepAlive.interval
+        pingTimer = loop.assumeIsolated().scheduleTask(deadline: next) { self.checkLiveness() }
+        guard isPingUnanswered else { return }
+        writeFrame(FrameType.ping, 0, 0, ByteBuffer(integer: 0 as UInt64))
+        send()
     }
 
     // MARK: Sending
@@ -127,6 +178,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard isOpen else { return }
+        noteLiveness()
         input.writeImmutableBuffer(unwrapInboundIn(data))
         do {
             while isOpen, let header = FrameHeader(input) {
@@ -161,6 +213,10 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
             }
             writeFrame(FrameType.settings, FrameFlag.endStream, 0, ByteBuffer())
             hasSettings = true
+            if let readiness = readiness.take() {
+                scheduleClose(at: .now() + Self.idleTimeout)
+                readiness.succeed()
+            }
         case FrameType.ping where !isAcknowledgement: writeFrame(FrameType.ping, FrameFlag.endStream, 0, payload)
         case FrameType.windowUpdate:
             let bytes = Int(payload.readInteger(as: UInt32.self) ?? 0)
@@ -217,6 +273,7 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
         // A stream whose request has not ended would stay open.
         guard call.halfCloses, call.unsent.readableBytes == 0, stream < lastStream else { return close(CancellationError()) }
         (state, stream) = (.idle, stream + 2)
+        pingTimer.take()?.cancel()
         scheduleClose(at: .now() + Self.idleTimeout)
     }
 

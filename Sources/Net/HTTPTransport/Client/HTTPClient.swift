@@ -1,3 +1,4 @@
+import Glibc
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -6,7 +7,7 @@ import TLS
 /// A small HTTP/1.1 client that opens one connection per request and follows no redirects.
 package struct HTTPClient: Sendable {
     package let eventLoop: any EventLoop
-    let tls: TLSPolicy
+    package let tls: TLSPolicy
     private(set) var serverName: String?
     let localAddress: SocketAddress?
 
@@ -90,6 +91,11 @@ package struct HTTPClient: Sendable {
         let (timeout, phase) = limits.min { $0.0 < $1.0 } ?? (deadlines.connect, .connect)
         var bootstrap = ClientBootstrap(group: eventLoop).connectTimeout(TimeAmount(timeout))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            // A long poll or a download sends nothing, so it would never notice that the server's host has lost power.
+            .channelOption(.socketOption(.so_keepalive), value: 1)
+            .channelOption(.tcpOption(.init(rawValue: TCP_KEEPIDLE)), value: 10)
+            .channelOption(.tcpOption(.init(rawValue: TCP_KEEPINTVL)), value: 10)
+            .channelOption(.tcpOption(.init(rawValue: TCP_KEEPCNT)), value: 3)
         if let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
         let (url, tls, serverName) = (request.url, tls, serverName ?? request.url.serverName)
         @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
