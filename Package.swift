@@ -143,7 +143,7 @@ let targets: [Target] = [
         ["Histogram", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
     module("Net/GRPCTransport", ["Fairness", "GoCompat", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
-    module("Net/EtcdClient", ["EtcdProto", "GRPCTransport", "HTTPTransport", protobuf]),
+    module("Net/EtcdClient", ["EtcdProto", "GoCompat", "GRPCTransport", "HTTPTransport", protobuf]),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module(
         "Net/Discovery",

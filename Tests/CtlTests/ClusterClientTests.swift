@@ -91,16 +91,24 @@ struct ClusterClientTests {
         }
     }
 
-    @Test("An at-most-once request is not retried after a server received it")
-    func atMostOnceRequestIsNotRetriedAfterSending() async throws {
+    @Test(
+        "No write is repeated after a server received it",
+        arguments: [["mk", "/k", "v"], ["set", "/k", "v"], ["auth", "enable"]])
+    func writeIsNotRetriedAfterSending(words: [String]) async throws {
         try await StubServer.run(respond: { _, _ in .bytes("") }) { server in
-            let endpoints = "\(server.url),\(server.url)/"
-            #expect(
-                await etcdctl(["--no-sync", "--endpoints", endpoints, "mk", "/k", "v"])
-                    == Outcome(err: "Error:  EOF\n", status: 4))
-            #expect(server.requests.count == 1)
-            #expect(await etcdctl(["--no-sync", "--endpoints", endpoints, "set", "/k", "v"]).status == 4)
-            #expect(server.requests.count == 3)
+            let outcome = await etcdctl(["--no-sync", "--endpoints", "\(server.url),\(server.url)/"] + words)
+            #expect(outcome.status != 0 && outcome.err.contains("EOF"), "\(outcome)")
+            if words[0] == "mk" { #expect(outcome == Outcome(err: "Error:  EOF\n", status: 4)) }
+            #expect(server.lines.count { !$0.hasPrefix("GET") } == 1)
+        }
+    }
+
+    @Test(arguments: [["mk", "/k", "v"], ["watch", "/k"]]) func writeAndWatchAvoidFrozenEndpoints(words: [String]) async throws {
+        try await withFrozenEndpoint { frozen in
+            try await StubServer.run(respond: { _, _ in nodeResponse() }) { server in
+                let endpoints = (Array(repeating: frozen, count: 9) + [server.url]).joined(separator: ",")
+                #expect(await etcdctl(["--no-sync", "--endpoints", endpoints] + words) == Outcome(out: "v\n"))
+            }
         }
     }
 

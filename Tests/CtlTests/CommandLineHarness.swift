@@ -19,13 +19,17 @@ func etcdctl(
     _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "",
     password: String? = nil, environment: [String: String] = [:], style: OutputStyle = .plain,
     kubeadmDirectory: String = "/nonexistent", program: String = "etcdctl",
-    findTargets: @escaping @Sendable (String) throws -> [ServiceDiscovery.Target] = { _ in [] }
+    findTargets: @escaping @Sendable (String) throws -> [ServiceDiscovery.Target] = { _ in [] },
+    onError: @escaping @Sendable () -> Void = {}
 ) async -> Outcome {
     let collected = Collected()
     let rest = Mutex(Array(input.utf8)[...])
     let console = Console(
         out: { text in collected.outcome.withLock { $0.out += text } },
-        err: { text in collected.outcome.withLock { $0.err += text } },
+        err: { text in
+            collected.outcome.withLock { $0.err += text }
+            onError()
+        },
         readInput: { Array(input.utf8) },
         readPassword: { _ in password }, style: style,
         readInputLine: {

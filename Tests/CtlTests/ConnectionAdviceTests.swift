@@ -3,13 +3,14 @@ import Testing
 
 @Suite("Reaching a cluster that requires TLS")
 struct ConnectionAdviceTests {
-    /// The files are empty, so a command that loads them fails with their path. The surplus argument keeps any other from connecting.
+    /// The files are empty, so a command that loads them fails with their path. The short timeout ends any other.
     @Test func onlyKubeCommandsWithoutConnectionSettingsUseKubeadmsCertificates() async throws {
         let directory = FileManager.default.temporaryDirectory.appending(path: "etclite-kubeadm-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: directory) }
         func errors(_ words: String..., environment: [String: String] = ["ETCDCTL_API": "3"]) async -> String {
-            await etcdctl(words + ["surplus"], flags: [], environment: environment, kubeadmDirectory: directory.path).err
+            await etcdctl(words, flags: ["--command-timeout", "1ms"], environment: environment, kubeadmDirectory: directory.path)
+                .err
         }
         #expect(await !errors("kube", "deleted").contains("kubeadm"))
         for name in ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"] {

@@ -15,6 +15,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
         let bytes: [UInt8]
         let token: String?
         let clientPort: Int?
+        let requiresLeader: Bool
     }
 
     enum Response: Sendable {
@@ -22,6 +23,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
         case messages(String)
         case bytes([UInt8])
         case status(Int, String)
+        case noResponse
     }
 
     private static let responseTypes: [String: any Message.Type] = [
@@ -30,6 +32,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
         "LeaseRevoke": Etcdserverpb_LeaseRevokeResponse.self, "Status": Etcdserverpb_StatusResponse.self,
         "Snapshot": Etcdserverpb_SnapshotResponse.self, "Authenticate": Etcdserverpb_AuthenticateResponse.self,
         "UserList": Etcdserverpb_AuthUserListResponse.self, "RoleGet": Etcdserverpb_AuthRoleGetResponse.self,
+        "LeaseKeepAlive": Etcdserverpb_LeaseKeepAliveResponse.self,
     ]
 
     private let makeResponse: @Sendable (Request, Int) -> Response
@@ -37,6 +40,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
     private let port = Mutex(0)
 
     var requests: [Request] { received.withLock { $0 } }
+    var methods: [String] { requests.map(\.method) }
     var url: String { "http://127.0.0.1:\(port.withLock { $0 })" }
 
     private init(_ makeResponse: @escaping @Sendable (Request, Int) -> Response) { self.makeResponse = makeResponse }
@@ -72,10 +76,11 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
         call.onMessage = { [self] message in
             let request = Request(
                 method: String(call.path.split(separator: "/")[1]), bytes: Array(buffer: message), token: call.token,
-                clientPort: call.remoteAddress?.port)
+                clientPort: call.remoteAddress?.port, requiresLeader: call.hasLeader == "true")
             received.withLock { $0.append(request) }
             switch makeResponse(request, requests.count) {
             case .status(let code, let message): return call.finish(code, message)
+            case .noResponse: return
             case .bytes(let bytes): call.send(ByteBuffer(bytes: bytes))
             case .messages(let lines):
                 for line in lines.split(separator: "\n") {

@@ -1,5 +1,7 @@
 import EtcdProto
+import Foundation
 import SwiftProtobuf
+import Synchronization
 import Testing
 
 @testable import Ctl
@@ -12,12 +14,13 @@ struct LockCommandTests {
     private func runAfterWaiting(_ words: [String], ownKey: String) async throws -> Outcome {
         let header = #""header":{"revision":"7"}"#
         let predecessor = #"{"key":"bC8w","create_revision":"3"}"#
-        return try await GRPCStubServer.run { request, number in
+        let hasWaited = Atomic(false)
+        return try await GRPCStubServer.run { request, _ in
             switch request.method {
             case "LeaseGrant": .messages(#"{"ID":"1","TTL":"6000"}"#)
             case "Txn": .messages(#"{\#(header),"succeeded":true}"#)
             case "Range" where (try? Etcdserverpb_RangeRequest(serializedBytes: request.bytes))?.limit == 1:
-                .messages(#"{\#(header),"kvs":[\#(number == 3 ? predecessor : "")]}"#)
+                .messages(#"{\#(header),"kvs":[\#(hasWaited.exchange(true, ordering: .relaxed) ? "" : predecessor)]}"#)
             case "Range": .messages(#"{\#(header),"kvs":[\#(ownKey)]}"#)
             case "Watch": .messages(#"{"events":[{"type":"DELETE","kv":\#(predecessor)}]}"#)
             default: .messages("{}")
@@ -37,6 +40,44 @@ struct LockCommandTests {
         "A waiter whose key was deleted or replaced neither gets the lock nor wins the election",
         arguments: [["lock", "l", "/bin/true"], ["elect", "l", "me"]], ["", #"{"key":"bC8x","create_revision":"9"}"#])
     func waiterWithoutKeyFails(words: [String], ownKey: String) async throws {
-        #expect(try await runAfterWaiting(words, ownKey: ownKey) == Outcome(err: "Error: session expired\n", status: 1))
+        let message = "Error: \(words[0] == "elect" ? "elect: " : "")session expired\n"
+        #expect(try await runAfterWaiting(words, ownKey: ownKey) == Outcome(err: message, status: 1))
+    }
+
+    /// Runs a command that gets its turn at once. Its key is deleted when `isLost` holds, long before the first renewal is due.
+    private func runLosingKey(
+        _ words: [String], onError: @escaping @Sendable () -> Void = {}, when isLost: @escaping @Sendable () -> Bool
+    ) async throws -> Outcome {
+        let own = #"{"key":"bC8x","create_revision":"7"}"#
+        return try await GRPCStubServer.run { request, _ in
+            switch request.method {
+            case "LeaseGrant": .messages(#"{"ID":"1","TTL":"6000"}"#)
+            case "Txn": .messages(#"{"header":{"revision":"7"},"succeeded":true}"#)
+            case "Range" where (try? Etcdserverpb_RangeRequest(serializedBytes: request.bytes))?.limit == 0:
+                .messages(#"{"kvs":[\#(own)]}"#)
+            case "Watch" where isLost(): .messages(#"{"events":[{"type":"DELETE","kv":\#(own)}]}"#)
+            default: .messages("{}")
+            }
+        } _: { server in
+            await etcdctl(
+                words, flags: ["--command-timeout", "60s", "--endpoints", server.url], environment: ["ETCDCTL_API": "3"],
+                onError: onError)
+        }
+    }
+
+    @Test(arguments: [["lock", "l"], ["elect", "l", "me"]]) func holderEndsWhenItsKeyIsDeleted(words: [String]) async throws {
+        let outcome = try await runLosingKey(words, when: { true })
+        #expect(outcome.status == 1 && outcome.err.hasSuffix("session expired\n"), "\(outcome)")
+    }
+
+    @Test func lossIsReportedWhileTheProgramRuns() async throws {
+        let path = FileManager.default.temporaryDirectory.path + "/etclite-lock-\(UUID().uuidString)"
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        // The program ends only after the report.
+        let script = "touch \(path); for i in $(seq 600); do test -e \(path) || exit 0; sleep 0.1; done"
+        let outcome = try await runLosingKey(
+            ["lock", "l", "--", "/bin/sh", "-c", script], onError: { try? FileManager.default.removeItem(atPath: path) },
+            when: { FileManager.default.fileExists(atPath: path) })
+        #expect(outcome.status == 1 && outcome.err.contains("the command is still running"), "\(outcome)")
     }
 }

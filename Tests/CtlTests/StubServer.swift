@@ -136,3 +136,10 @@ func closedPort() async throws -> Int {
     try await channel.close()
     return port
 }
+
+/// Runs `body` with the URL of a port that accepts connections and never responds, like that of a frozen member.
+func withFrozenEndpoint(_ body: (String) async throws -> Void) async throws {
+    let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).bind(host: "127.0.0.1", port: 0).get()
+    defer { channel.close(promise: nil) }
+    try await body("http://127.0.0.1:\(channel.localAddress?.port ?? 0)")
+}

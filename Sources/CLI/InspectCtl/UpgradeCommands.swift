@@ -33,7 +33,7 @@ enum UpgradeCommands {
 
     @Sendable private static func finalize(_ invocation: V3.Invocation) async throws {
         let (client, console) = (try await connect(invocation), invocation.console)
-        let (report, _): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath)
+        let (report, endpoint): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath)
         console.line(report.table)
         guard report.target > report.format else { return console.line(report.summary) }
         guard report.obstacles.isEmpty else { throw CommandError(lines: report.summary) }
@@ -43,7 +43,10 @@ enum UpgradeCommands {
         }
         var request = Inspect.Request()
         request.format = report.target
-        let (result, _): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath, request)
+        let result: Inspect.UpgradeReport
+        do throws(Inspect.Failure) { result = try await client.call(Inspect.upgradePath, request, at: endpoint) } catch {
+            throw CommandError(v3: error.message)
+        }
         console.line("The upgrade is finalized: the cluster has format \(result.format).")
     }
 }

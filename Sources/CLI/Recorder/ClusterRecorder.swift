@@ -111,7 +111,7 @@ package final class ClusterRecorder {
         case is StorageError: throw error
         case is TLSError where !hasFollowed: throw StorageError.rejected("\(error); check --cacert, --cert and --key")
         // INVALID_ARGUMENT and PERMISSION_DENIED. Later on, an operator may be in the middle of changing the user.
-        case GRPCClient.Failure.status(let code, _) where !hasFollowed && [3, 7].contains(code):
+        case V3CallError.rejected(let code, _) where !hasFollowed && [3, 7].contains(code):
             throw StorageError.rejected("\(text); give a --user who may read all keys")
         default: break
         }

@@ -53,23 +53,30 @@ final class EtcdSource: Sendable {
 
     let url: HTTPURL
     let excluded: ExcludedPrefixes
-    private let user: (name: String, password: String)?
     private let loop: any EventLoop
-    /// Each call takes a copy, so that a login does not disturb the calls in progress.
-    private let client: Mutex<V3Client>
+    private let client: V3Client
     private let cluster = Mutex<UInt64?>(nil)
 
     /// Reads the certificates, which may have been renewed, and logs in.
     init(_ url: HTTPURL, _ settings: RecorderSettings, loop: any EventLoop) throws {
         let tls = settings.tls == TLSSettings() ? TLSPolicy.system : try TLSPolicy(settings.tls)
-        (self.url, user, excluded) = (url, settings.user, settings.excluded)
+        self.url = url
         self.loop = loop
-        var client = V3Client(
-            http: HTTPClient(eventLoop: loop, tls: tls), maxMessageBytes: Self.maxMessageBytes, dialTimeout: .seconds(5),
-            metadata: ["user-agent": "etcliteutl", "hasleader": "true"])
-        client.checkResponse = { try Self.requireFields(in: $0, atMost: 2 * Int(Self.maxPageKeys)) }
-        self.client = Mutex(client)
-        try wait { try await self.logIn() }
+        excluded = settings.excluded
+        var options = V3Client.Settings()
+        options.maxMessageBytes = Self.maxMessageBytes
+        options.dialTimeout = .seconds(5)
+        options.callTimeout = .seconds(10)
+        options.metadata = ["user-agent": "etcliteutl", "hasleader": "true"]
+        options.checkResponse = { try Self.requireFields(in: $0, atMost: 2 * Int(Self.maxPageKeys)) }
+        // After an outage, a restored cluster may respond. So the recorder must see each one, and compare the keys again.
+        options.waitsForCluster = false
+        let anonymous = V3Client(
+            endpoints: [V3Endpoint(text: url.hostHeader, url: url)], http: HTTPClient(eventLoop: loop, tls: tls),
+            settings: options)
+        client =
+            try settings.user.map { user in try loop.makeFutureWithTask { try await anonymous.loggedIn(as: user) }.wait() }
+            ?? anonymous
     }
 
     func head() throws -> Head { try wait { try await self.readHead() } }
@@ -110,7 +117,7 @@ final class EtcdSource: Sendable {
         let response: Etcdserverpb_RangeResponse?
         do {
             response = try await read(KeyRange(cursor.start, .open), at: cursor.revision, limit: cursor.limit)
-        } catch GRPCClient.Failure.invalidResponse where cursor.limit > 1 {
+        } catch V3CallError.invalidResponse where cursor.limit > 1 {
             // etcd limits a page only by its number of keys, so this one may have been too large.
             next.limit = max(1, cursor.limit / 16)
             return Page(next: next)
@@ -140,7 +147,7 @@ final class EtcdSource: Sendable {
 
     private func readGrantedSeconds(_ id: Int64) async throws -> Int64 {
         let request = Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = id }
-        let response = try await callRenewingToken(.leaseTimeToLive, request, seconds: 10)
+        let response = try await client.call(.leaseTimeToLive, request)
         // The upper bound is etcd's.
         return (1...9_000_000_000).contains(response.grantedTtl) ? response.grantedTtl : Self.endedLeaseSeconds
     }
@@ -155,7 +162,7 @@ final class EtcdSource: Sendable {
                 try await consume(message)
                 return true
             }
-        } catch GRPCClient.Failure.invalidResponse where !inFragments { throw RecorderError.needsFragments }
+        } catch V3CallError.invalidResponse where !inFragments { throw RecorderError.needsFragments }
     }
 
     /// Returns the first encoded responses of up to `count` watches that start `batchRevisions` apart, in order.
@@ -207,39 +214,20 @@ final class EtcdSource: Sendable {
         }
         do {
             return try await range(request, seconds: 30)
-        } catch GRPCClient.Failure.status(_, "etcdserver: mvcc: required revision has been compacted") { return nil }
+        } catch V3CallError.rejected(_, "etcdserver: mvcc: required revision has been compacted") { return nil }
     }
 
     private func range(_ request: Etcdserverpb_RangeRequest, seconds: Int) async throws -> Etcdserverpb_RangeResponse {
-        let response = try await callRenewingToken(.range, request, seconds: seconds)
+        let response = try await client.call(.range, request, timeout: .seconds(seconds))
         try requireSameCluster(response.header)
         return response
-    }
-
-    private func logIn() async throws {
-        guard let user else { return }
-        let token = try await client.withLock { $0 }.logIn(as: user, at: url, timeout: .seconds(10))
-        client.withLock { $0.token = token }
-    }
-
-    private func callRenewingToken<Request, Response>(_ method: RPC<Request, Response>, _ request: Request, seconds: Int)
-        async throws
-        -> Response
-    {
-        let causes = ["invalid auth token", "user name is empty", "revision of auth store is old", "revision in header is old"]
-        do {
-            return try await client.withLock { $0 }.call(method, request, at: url, timeout: .seconds(seconds))
-        } catch GRPCClient.Failure.status(_, let message) where user != nil && causes.contains(where: { message.hasSuffix($0) }) {
-            try await logIn()
-            return try await client.withLock { $0 }.call(method, request, at: url, timeout: .seconds(seconds))
-        }
     }
 
     /// Passes on the responses until `consume` returns false.
     private func openWatches(
         _ requests: [Etcdserverpb_WatchRequest], timeout: Duration?, _ consume: ([UInt8]) async throws -> Bool
     ) async throws {
-        try await client.withLock { $0 }.stream(.watch, requests, at: url, timeout: timeout) {
+        try await client.streamEncoded(.watch, requests, timeout: timeout) {
             try Self.requireFields(in: $0, atMost: Self.maxEvents)
             return try await consume($0)
         }

@@ -1,6 +1,5 @@
 import EtcdClient
 import EtcdProto
-import GRPCTransport
 import GoCompat
 import HTTPTransport
 
@@ -13,8 +12,6 @@ import HTTPTransport
 actor V3DiscoveryKeys: DiscoveryRegistry {
     private let settings: V3DiscoverySettings
     private var client: V3Client
-    /// The one that answered last comes first.
-    private var endpoints: [HTTPURL]
     private let prefix: String
     private var mustAuthenticate: Bool
 
@@ -22,9 +19,14 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
 
     init(_ settings: V3DiscoverySettings, http: HTTPClient) throws(HTTPClientError) {
         self.settings = settings
+        var options = V3Client.Settings()
+        options.dialTimeout = settings.dialTimeout
+        options.callTimeout = settings.dialTimeout + settings.requestTimeout
+        // `DiscoveryToken` logs each outage, and backs off.
+        options.waitsForCluster = false
         client = V3Client(
-            http: http.with(serverName: settings.serverName), maxMessageBytes: 4 << 20, dialTimeout: settings.dialTimeout)
-        endpoints = try settings.urls()
+            endpoints: try settings.urls().map { V3Endpoint(text: $0.text, url: $0) },
+            http: http.with(serverName: settings.serverName), settings: options)
         prefix = "/_etcd/registry" + settings.token.split(separator: "/").map { "/" + $0 }.joined()
         mustAuthenticate = !settings.user.isEmpty
     }
@@ -62,27 +64,16 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
         return try await call(.range, request).kvs
     }
 
-    /// Tries each endpoint once.
     private func call<Request, Response>(_ method: RPC<Request, Response>, _ request: Request) async throws -> Response {
-        let timeout = settings.dialTimeout + settings.requestTimeout
-        var reasons: [String] = []
-        for url in endpoints {
-            do {
-                if mustAuthenticate {
-                    client.token = try await client.logIn(as: (settings.user, settings.password), at: url, timeout: timeout)
-                    mustAuthenticate = false
-                }
-                return try await client.call(method, request, at: url, timeout: timeout)
-            } catch GRPCClient.Failure.status(_, let message) where mustAuthenticate && message.contains("authentication failed")
-            {
-                throw DiscoveryError.rejected("\(message); check --discovery-user and --discovery-password")
-            } catch {
-                reasons.append("\(url.text): \(error)")
-                // The token may have expired, or belong to another endpoint.
-                mustAuthenticate = !settings.user.isEmpty
-                endpoints.append(endpoints.removeFirst())
+        do {
+            if mustAuthenticate {
+                client = try await client.loggedIn(as: (settings.user, settings.password))
+                mustAuthenticate = false
             }
+            return try await client.call(method, request)
+        } catch let failure as V3CallError {
+            guard failure.description.contains("authentication failed") else { throw DiscoveryOutage(reason: failure.logLine) }
+            throw DiscoveryError.rejected("\(failure.logLine); check --discovery-user and --discovery-password")
         }
-        throw DiscoveryOutage(reason: reasons.joined(separator: "; "))
     }
 }

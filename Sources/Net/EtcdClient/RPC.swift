@@ -9,17 +9,26 @@ package struct RPC<Request: Message, Response: Message>: Sendable {
     package var isIdempotent = false
     /// A watch keeps its request stream open, and fails on a member without a leader instead of staying silent.
     package var isWatch = false
+    /// False for a request that a member serves from its own state, even without a quorum.
+    var needsLeader: @Sendable (Request) -> Bool = { _ in true }
 }
 
 extension RPC {
     package static var range: RPC<Etcdserverpb_RangeRequest, Etcdserverpb_RangeResponse> {
-        .init(path: "KV/Range", isIdempotent: true)
+        .init(path: "KV/Range", isIdempotent: true, needsLeader: { !$0.serializable })
     }
     package static var put: RPC<Etcdserverpb_PutRequest, Etcdserverpb_PutResponse> { .init(path: "KV/Put") }
     package static var deleteRange: RPC<Etcdserverpb_DeleteRangeRequest, Etcdserverpb_DeleteRangeResponse> {
         .init(path: "KV/DeleteRange")
     }
-    package static var transaction: RPC<Etcdserverpb_TxnRequest, Etcdserverpb_TxnResponse> { .init(path: "KV/Txn") }
+    package static var transaction: RPC<Etcdserverpb_TxnRequest, Etcdserverpb_TxnResponse> {
+        .init(
+            path: "KV/Txn",
+            needsLeader: { request in
+                let operations = request.success + request.failure
+                return operations.isEmpty || !operations.allSatisfy(\.requestRange.serializable)
+            })
+    }
     package static var compact: RPC<Etcdserverpb_CompactionRequest, Etcdserverpb_CompactionResponse> {
         .init(path: "KV/Compact")
     }
@@ -47,7 +56,7 @@ extension RPC {
         .init(path: "Cluster/MemberAdd")
     }
     package static var memberList: RPC<Etcdserverpb_MemberListRequest, Etcdserverpb_MemberListResponse> {
-        .init(path: "Cluster/MemberList", isIdempotent: true)
+        .init(path: "Cluster/MemberList", isIdempotent: true, needsLeader: { $0.linearizable })
     }
     package static var memberRemove: RPC<Etcdserverpb_MemberRemoveRequest, Etcdserverpb_MemberRemoveResponse> {
         .init(path: "Cluster/MemberRemove")
@@ -60,10 +69,10 @@ extension RPC {
     }
 
     package static var alarm: RPC<Etcdserverpb_AlarmRequest, Etcdserverpb_AlarmResponse> {
-        .init(path: "Maintenance/Alarm", isIdempotent: true)
+        .init(path: "Maintenance/Alarm", isIdempotent: true, needsLeader: { $0.action != .get })
     }
     package static var status: RPC<Etcdserverpb_StatusRequest, Etcdserverpb_StatusResponse> {
-        .init(path: "Maintenance/Status", isIdempotent: true)
+        .init(path: "Maintenance/Status", isIdempotent: true, needsLeader: { _ in false })
     }
     package static var defragment: RPC<Etcdserverpb_DefragmentRequest, Etcdserverpb_DefragmentResponse> {
         .init(path: "Maintenance/Defragment")

@@ -108,9 +108,7 @@ struct CommandLineRunner: Sendable {
         guard case .v2(let body) = command.action else {
             throw CommandError(lines: "\(help.program) \(path) is not supported by this version")
         }
-        let options = try GlobalOptions(global, environment: context.environment)
-        var context = context
-        context.http = context.http.with(options.tls)
+        let options = GlobalOptions(global, environment: context.environment)
         try await body(Invocation(flags: flags, options: options, context: context))
     }
 

@@ -7,8 +7,10 @@ import OperatorText
 /// Calls the routes below `/etclite/inspect/` on one member at a time.
 struct InspectClient: Sendable {
     let v3: V3.Client
-    /// The value of the Authorization header: a v3 token, or Basic credentials.
-    let authorization: String?
+    /// Basic credentials, if the client does not log in.
+    private let password: String?
+    /// The v2 API takes no token.
+    private let sendsToken: Bool
     let isSerializable: Bool
     /// The limit for one page of a query, which may take much longer than an ordinary call.
     let queryTimeout: Duration
@@ -22,31 +24,37 @@ struct InspectClient: Sendable {
     init(_ invocation: V3.Invocation, usesToken: Bool) async throws {
         if usesToken {
             v3 = try await invocation.connect()
-            authorization = v3.token
+            password = nil
         } else {
             v3 = try await invocation.unauthenticatedClient()
-            authorization = try invocation.credentials().map { "Basic " + Data("\($0):\($1)".utf8).base64EncodedString() }
+            password = try invocation.credentials().map { "Basic " + Data("\($0):\($1)".utf8).base64EncodedString() }
         }
+        sendsToken = usesToken || invocation.keySpace == .v3
         let consistency = invocation.flags.string("consistency")
         guard ["", "l", "s"].contains(consistency) else { throw CommandError(v3: "--consistency must be l or s") }
         isSerializable = consistency == "s"
         queryTimeout = invocation.options.hasCommandTimeout ? invocation.options.commandTimeout : .seconds(60)
     }
 
-    /// Repeats the request while the member is busy.
+    /// The value of the Authorization header.
+    var authorization: String? { password ?? (sendsToken ? v3.token : nil) }
+
+    /// Repeats the request while the member is busy, and after a new login if it is denied: the token may have expired.
     ///
     /// - Throws: A failure whose message names the endpoint, unless every member would give the same one.
     func call<Response: Decodable>(_ path: String, _ request: Inspect.Request, at endpoint: V3.Endpoint, timeout: Duration? = nil)
         async throws(Inspect.Failure) -> Response
     {
-        var headers: HTTPClientHeaders = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
-        if let authorization { headers.append("Authorization", authorization) }
         let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
         var message = HTTPClientRequest(
             method: "POST", url: endpoint.url.with(target: base + path + (isSerializable ? Inspect.serializableQuery : "")),
-            headers: headers, body: Array(Inspect.encode(request)))
+            body: Array(Inspect.encode(request)))
         let deadline = ContinuousClock.now + (timeout ?? queryTimeout)
+        var mayLogIn = true
         while true {
+            let authorization = authorization
+            message.headers = ["User-Agent": "etclitectl", "Content-Type": "application/json"]
+            if let authorization { message.headers.append("Authorization", authorization) }
             message.deadlines = HTTPClientDeadlines(
                 connect: v3.dialTimeout, total: ContinuousClock.now.duration(to: deadline))
             let response: HTTPClientResponse
@@ -59,6 +67,12 @@ struct InspectClient: Sendable {
                 (try? await Task.sleep(for: Self.retryDelay)) != nil
             {
                 continue
+            }
+            if failure.reason == .denied, mayLogIn {
+                mayLogIn = false
+                do { if try await v3.renewToken(replacing: authorization) { continue } } catch {
+                    failure.message += " (a new login failed: \(error))"
+                }
             }
             if failure.reason != .denied { failure.message = "\(endpoint.text): \(failure.message)" }
             failure.message = SafeText.printable(failure.message)
@@ -92,13 +106,14 @@ struct InspectClient: Sendable {
         let message: String
     }
 
-    /// Calls the given endpoints in order, until one responds.
+    /// Calls the given endpoints until one responds. The request must be a read.
     func callAny<Response: Decodable>(_ path: String, _ request: Inspect.Request = .init()) async throws(CommandError)
         -> (response: Response, endpoint: V3.Endpoint)
     {
         var problems: [String] = []
-        for endpoint in v3.endpoints {
-            let timeout = endpoint == v3.endpoints.last ? nil : memberTimeout
+        let endpoints = await v3.endpointsByLiveness()
+        for endpoint in endpoints {
+            let timeout = endpoint == endpoints.last ? nil : memberTimeout
             do throws(Inspect.Failure) { return (try await call(path, request, at: endpoint, timeout: timeout), endpoint) } catch
             {
                 guard error.reason != .denied, error.reason != .invalid else { throw CommandError(v3: error.message) }
@@ -114,6 +129,10 @@ struct InspectClient: Sendable {
     ) async -> [Result<Response, Inspect.Failure>] {
         let tasks = endpoints.map { endpoint in
             Task { () -> Result<Response, Inspect.Failure> in
+                // A frozen member would otherwise take the long timeout of a query.
+                if timeout ?? memberTimeout == nil, await v3.isSilent(endpoint) {
+                    return .failure(Inspect.Failure(.unavailable, endpoint.explain(V3.CallError.deadlineExceeded)))
+                }
                 do throws(Inspect.Failure) {
                     return .success(try await call(path, request, at: endpoint, timeout: timeout ?? memberTimeout))
                 } catch { return .failure(error) }

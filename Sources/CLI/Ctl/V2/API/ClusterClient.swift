@@ -1,15 +1,20 @@
 import HTTPTransport
 
 /// The v2 API client. Like etcd's Go client, it tries the endpoints in random order and then prefers the one that responded.
+///
+/// Unlike that client, it never repeats a write that it has sent. Instead it asks the endpoints for their health first.
 package struct ClusterClient: Sendable {
     /// Large, because a recursive listing contains a whole subtree.
     private static let maxBodyBytes = 1 << 30
     private static let maxRedirects = 10
+    private static let healthTimeout = Duration.seconds(2)
 
     private(set) var endpoints: [HTTPURL]
     /// The index of the endpoint that responded last.
     private var preferred = 0
-    private let http: HTTPClient
+    /// Whether `preferred` was chosen for its health.
+    private var isPreferredChecked = false
+    let http: HTTPClient
     private let options: GlobalOptions
     private let console: Console
     private let authorization: String?
@@ -39,6 +44,32 @@ package struct ClusterClient: Sendable {
         guard !published.isEmpty else { throw ClusterError.noEndpoints }
         endpoints = try published.map { url throws(HTTPClientError) in try HTTPURL(parsing: url) }.shuffled()
         preferred = 0
+        isPreferredChecked = false
+    }
+
+    /// Returns the index of the first endpoint to pass `/health`, or else of the first to respond at all. Nil if there is no choice.
+    private func healthiestEndpoint() async -> Int? {
+        guard endpoints.count > 1 else { return nil }
+        // A task group would wait for an endpoint that drops SYNs, because a connection attempt cannot be cancelled.
+        let (results, continuation) = AsyncStream.makeStream(of: (index: Int, status: Int?).self)
+        let checks = endpoints.enumerated().map { index, endpoint in
+            Task {
+                let url = endpoint.with(target: ClusterRequest(method: "GET", path: "/health").target(below: endpoint.target))
+                let request = HTTPClientRequest(
+                    method: "GET", url: url, deadlines: HTTPClientDeadlines(total: Self.healthTimeout))
+                let response = try? await http.response(to: request, maxBodyBytes: 64 << 10)
+                continuation.yield((index, response?.status))
+            }
+        }
+        defer { for check in checks { check.cancel() } }
+        var responding: Int?
+        for await (index, status) in results.prefix(endpoints.count) {
+            guard let status else { continue }
+            // A proxy may not know the path.
+            if status < 500 { return index }
+            responding = responding ?? index
+        }
+        return responding
     }
 
     /// - Parameter deadline: The deadline for all attempts together; nil for none.
@@ -46,6 +77,12 @@ package struct ClusterClient: Sendable {
     package mutating func response(
         to request: ClusterRequest, before deadline: ContinuousClock.Instant?
     ) async throws -> HTTPClientResponse {
+        let isWrite = request.method != "GET"
+        // These requests cannot go on to the next endpoint after a timeout.
+        if isWrite || request.isLongPoll || options.requestTimeout <= .zero, !isPreferredChecked {
+            preferred = await healthiestEndpoint() ?? preferred
+            isPreferredChecked = true
+        }
         var attempts: [ClusterError.Attempt] = []
         for offset in endpoints.indices {
             let index = (preferred + offset) % endpoints.count
@@ -62,13 +99,13 @@ package struct ClusterClient: Sendable {
                 if case .timedOut(.total, _) = error { throw ClusterError.deadlineExceeded }
                 attempts.append(Self.attempt(error, at: endpoint))
                 // A request that was never sent can be retried elsewhere, even if it is not idempotent.
-                if request.isAtMostOnce, !error.isConnectFailure { break }
+                if isWrite, !error.isConnectFailure { break }
             } catch let attempt as ClusterError.Attempt {
                 attempts.append(attempt)
-                if request.isAtMostOnce { break }
+                if isWrite { break }
             }
         }
-        if request.isAtMostOnce, let last = attempts.last { throw ClusterError.notRetried(last) }
+        if request.isOneShot, let last = attempts.last { throw ClusterError.notRetried(last) }
         throw attempts.isEmpty ? ClusterError.noEndpoints : ClusterError.unavailable(attempts)
     }
 
@@ -125,7 +162,8 @@ package struct ClusterClient: Sendable {
         to path: String, _ consume: (HTTPClientResponseHead, HTTPClientBody) async throws -> Value
     ) async throws -> Value {
         var attempts: [ClusterError.Attempt] = []
-        for endpoint in endpoints {
+        let first = await healthiestEndpoint() ?? 0
+        for endpoint in endpoints[first...] + endpoints[..<first] {
             var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
             if let authorization { headers.append("Authorization", authorization) }
             do {

@@ -14,8 +14,8 @@ package struct ClusterRequest: Equatable, Sendable {
     var json: String?
     /// Treats a 500 response with an error message as final. etcd's own client reports every 500 as a missing leader.
     var acceptsErrorMessage = false
-    /// Disables retries after the request was sent, because a retry could apply it twice.
-    var isAtMostOnce = false
+    /// Reports only the last failure instead of all, as etcdctl does for the writes that it sends at most once.
+    var isOneShot = false
     /// The response arrives only when an event occurs, so only connecting has a timeout.
     var isLongPoll = false
 
@@ -35,9 +35,9 @@ package struct ClusterRequest: Equatable, Sendable {
 }
 
 extension ClusterRequest {
-    /// A request for one key. Only a GET may be repeated.
+    /// A request for one key.
     package init(_ method: String, key: [UInt8], query: [String: String], form: [String: [UInt8]]? = nil) {
-        self.init(method: method, path: "/v2/keys", key: key, query: query, form: form, isAtMostOnce: method != "GET")
+        self.init(method: method, path: "/v2/keys", key: key, query: query, form: form, isOneShot: method != "GET")
     }
 
     static let members = ClusterRequest(method: "GET", path: "/v2/members")
@@ -56,17 +56,17 @@ extension ClusterRequest {
     }
 
     static func put(
-        _ key: String, form: [String: [UInt8]], query: [String: String] = [:], isAtMostOnce: Bool = false
+        _ key: String, form: [String: [UInt8]], query: [String: String] = [:], isOneShot: Bool = false
     ) -> ClusterRequest {
-        ClusterRequest(method: "PUT", path: path(of: key), query: query, form: form, isAtMostOnce: isAtMostOnce)
+        ClusterRequest(method: "PUT", path: path(of: key), query: query, form: form, isOneShot: isOneShot)
     }
 
     static func post(_ directory: String, form: [String: [UInt8]]) -> ClusterRequest {
-        ClusterRequest(method: "POST", path: path(of: directory), form: form, isAtMostOnce: true)
+        ClusterRequest(method: "POST", path: path(of: directory), form: form, isOneShot: true)
     }
 
     static func delete(_ key: String, query: [String: String]) -> ClusterRequest {
-        ClusterRequest(method: "DELETE", path: path(of: key), query: query, isAtMostOnce: true)
+        ClusterRequest(method: "DELETE", path: path(of: key), query: query, isOneShot: true)
     }
 
     /// The key is cleaned before the prefix is added, so that `..` cannot escape `/v2/keys`.

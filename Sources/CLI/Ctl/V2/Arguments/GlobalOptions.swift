@@ -17,8 +17,8 @@ package struct GlobalOptions: Sendable {
     let totalTimeout: Duration
     /// `name[:password]`.
     let username: String?
-    /// The TLS configuration for encrypted endpoints.
-    let tls: TLSPolicy
+    /// The TLS options for encrypted endpoints. Only a command that connects reads the files.
+    let tls: TLSSettings
 
     package static let flags: [Flag] = [
         Flag("debug", kind: .bool, usage: "output cURL commands which can be used to reproduce the request"),
@@ -55,8 +55,7 @@ package struct GlobalOptions: Sendable {
 
     private static let defaultEndpoints = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 
-    /// - Throws: `CommandError` if the TLS options are inconsistent or their files cannot be loaded.
-    package init(_ flags: ParsedFlags, environment: [String: String]) throws(CommandError) {
+    package init(_ flags: ParsedFlags, environment: [String: String]) {
         func firstNonEmpty(_ texts: String?...) -> String? { texts.compactMap { $0 }.first { !$0.isEmpty } }
         discoveryDomain = firstNonEmpty(flags.string("discovery-srv"), environment["ETCDCTL_DISCOVERY_SRV"])
         isInsecureDiscoveryAllowed =
@@ -78,6 +77,6 @@ package struct GlobalOptions: Sendable {
         tls.certificateFile = firstNonEmpty(flags.string("cert-file"), environment["ETCDCTL_CERT_FILE"])
         tls.keyFile = firstNonEmpty(flags.string("key-file"), environment["ETCDCTL_KEY_FILE"])
         tls.trustedCAFile = firstNonEmpty(flags.string("ca-file"), environment["ETCDCTL_CA_FILE"])
-        do { self.tls = try .forClient(tls) } catch { throw CommandError(lines: error.description) }
+        self.tls = tls
     }
 }

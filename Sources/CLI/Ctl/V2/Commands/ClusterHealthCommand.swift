@@ -17,7 +17,7 @@ enum ClusterHealthCommand {
         }
         while true {
             var healthyCount = 0
-            for member in members where await isHealthy(member, invocation) { healthyCount += 1 }
+            for member in members where await isHealthy(member, client.http, invocation) { healthyCount += 1 }
             let verdict =
                 healthyCount == 0 ? "unavailable" : healthyCount == members.count ? "healthy" : "degraded"
             let colour: OutputStyle.Colour = verdict == "healthy" ? .green : verdict == "degraded" ? .yellow : .red
@@ -32,7 +32,7 @@ enum ClusterHealthCommand {
     }
 
     /// Tries the member's client URLs in order until one responds, and prints the result.
-    private static func isHealthy(_ member: Member, _ invocation: Invocation) async -> Bool {
+    private static func isHealthy(_ member: Member, _ http: HTTPClient, _ invocation: Invocation) async -> Bool {
         let console = invocation.console
         guard !member.clientURLs.isEmpty else {
             console.line("\(console.style.paint("member \(member.id) is unreachable", .red)): no available published client urls")
@@ -40,7 +40,7 @@ enum ClusterHealthCommand {
         }
         for url in member.clientURLs {
             do {
-                let isHealthy = try await reportsHealthy(at: url, invocation)
+                let isHealthy = try await reportsHealthy(at: url, http, invocation)
                 let word = isHealthy ? "healthy" : "unhealthy"
                 let painted = console.style.paint("member \(member.id) is \(word)", isHealthy ? .green : .red)
                 console.line("\(painted): got \(word) result from \(url)")
@@ -56,10 +56,10 @@ enum ClusterHealthCommand {
     }
 
     /// Unlike etcdctl, uses a timeout, so that a member that accepts connections but never responds cannot hang the check.
-    private static func reportsHealthy(at url: String, _ invocation: Invocation) async throws -> Bool {
+    private static func reportsHealthy(at url: String, _ http: HTTPClient, _ invocation: Invocation) async throws -> Bool {
         let timeout = invocation.options.requestTimeout
         let deadlines = HTTPClientDeadlines(head: timeout > .zero ? timeout : nil)
-        let response = try await invocation.context.http.response(
+        let response = try await http.response(
             to: HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url + "/health"), deadlines: deadlines))
         if let fields = try? response.decoded(as: [String: String].self) {
             return fields["health"] == "true"

@@ -31,7 +31,7 @@ enum DirectoryCommands {
     }
 
     @Sendable static func mkdir(_ invocation: Invocation) async throws {
-        try await put(invocation, query: ["dir": "true", "prevExist": "false"], isAtMostOnce: true)
+        try await put(invocation, query: ["dir": "true", "prevExist": "false"], isOneShot: true)
     }
 
     @Sendable static func setdir(_ invocation: Invocation) async throws {
@@ -47,10 +47,10 @@ enum DirectoryCommands {
     }
 
     private static func put(
-        _ invocation: Invocation, query: [String: String], isAtMostOnce: Bool = false
+        _ invocation: Invocation, query: [String: String], isOneShot: Bool = false
     ) async throws {
         let response = try await invocation.send(
-            .put(invocation.key(), form: invocation.form(), query: query, isAtMostOnce: isAtMostOnce))
+            .put(invocation.key(), form: invocation.form(), query: query, isOneShot: isOneShot))
         if invocation.options.output != "simple" { invocation.print(response) }
     }
 

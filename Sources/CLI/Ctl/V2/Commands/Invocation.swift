@@ -1,6 +1,7 @@
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
+import TLS
 
 /// The flags, options and environment of a running v2 command.
 package struct Invocation: Sendable {
@@ -74,6 +75,8 @@ package struct Invocation: Sendable {
     ///
     /// - Throws: `CommandError`.
     func connect(syncs: Bool = true) async throws -> ClusterClient {
+        let tls: TLSPolicy
+        do throws(TLSError) { tls = try .forClient(options.tls) } catch { throw CommandError(lines: error.description) }
         var texts = try await context.discoverEndpoints(
             in: options.discoveryDomain, allowInsecure: options.isInsecureDiscoveryAllowed)
         if texts.isEmpty { texts = options.endpoints }
@@ -82,7 +85,7 @@ package struct Invocation: Sendable {
             throw CommandError(ClusterError.noEndpoints, status: CommandError.badArguments)
         }
         var client = ClusterClient(
-            endpoints: endpoints, http: context.http, options: options, console: console,
+            endpoints: endpoints, http: context.http.with(tls), options: options, console: console,
             authorization: try authorization())
         if syncs, !options.skipsSync {
             let configured = client.endpointList()

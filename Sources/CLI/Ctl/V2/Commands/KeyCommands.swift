@@ -13,16 +13,16 @@ enum KeyCommands {
     @Sendable static func set(_ invocation: Invocation) async throws {
         let conditions = conditions(
             value: invocation.flags.string("swap-with-value"), index: invocation.flags.int("swap-with-index"))
-        try await put(invocation, query: conditions, isAtMostOnce: !conditions.isEmpty)
+        try await put(invocation, query: conditions, isOneShot: !conditions.isEmpty)
     }
 
     @Sendable static func update(_ invocation: Invocation) async throws {
-        try await put(invocation, query: ["prevExist": "true"], isAtMostOnce: false)
+        try await put(invocation, query: ["prevExist": "true"], isOneShot: false)
     }
 
     @Sendable static func mk(_ invocation: Invocation) async throws {
         guard invocation.flags.bool("in-order") else {
-            return try await put(invocation, query: ["prevExist": "false"], isAtMostOnce: true)
+            return try await put(invocation, query: ["prevExist": "false"], isOneShot: true)
         }
         let response = try await invocation.send(.post(invocation.key(), form: invocation.form(value: invocation.value())))
         invocation.print(response)
@@ -36,9 +36,9 @@ enum KeyCommands {
         try await invocation.remove(query: query)
     }
 
-    private static func put(_ invocation: Invocation, query: [String: String], isAtMostOnce: Bool) async throws {
+    private static func put(_ invocation: Invocation, query: [String: String], isOneShot: Bool) async throws {
         let response = try await invocation.send(
-            .put(invocation.key(), form: invocation.form(value: invocation.value()), query: query, isAtMostOnce: isAtMostOnce))
+            .put(invocation.key(), form: invocation.form(value: invocation.value()), query: query, isOneShot: isOneShot))
         invocation.print(response)
     }
 

@@ -4,44 +4,76 @@ import GoCompat
 import SwiftProtobuf
 
 extension V3 {
-    /// A lease that is kept alive, and that owns lock and election keys.
+    /// A lease that is kept alive, and that owns a key in the queue of a lock or an election.
     struct Session: Sendable {
-        let client: Client
-        let lease: Int64
+        /// The lease has ended or could not be renewed in time, or its key was deleted.
+        struct Expired: Error, CustomStringConvertible {
+            /// The reason why the lease could not be renewed.
+            var failure: CallError?
+
+            var description: String { "session expired" + (failure.map { ": its lease was not renewed in time (\($0))" } ?? "") }
+        }
+
+        /// The session's place in a queue.
+        private struct Claim: Sendable {
+            let prefix: [UInt8]
+            let key: [UInt8]
+            let created: Int64
+        }
+
+        private static let rewatchDelay = Duration.seconds(1)
+
+        private let client: Client
+        private let lease: Int64
         private let seconds: Int64
+        private let requestedAt = ContinuousClock.now
 
         init(_ client: Client, seconds: Int64) async throws {
             self.client = client
             let response = try await client.call(.leaseGrant, .with { $0.ttl = seconds })
             lease = response.id
-            self.seconds = max(response.ttl, 1)
+            self.seconds = response.ttl
         }
 
-        /// Returns a third of a positive TTL. The TTL comes from the server, so it is clamped to etcd's maximum.
-        static func renewalInterval(seconds: Int64) -> Duration { .milliseconds(min(seconds, 9_000_000_000) * 1000 / 3) }
-
-        /// Renews the lease periodically. Returns only if the lease expires.
-        func keepAlive() async throws {
-            var lastRenewal = ContinuousClock.now
-            while true {
-                try await Task.sleep(for: Self.renewalInterval(seconds: seconds))
-                do {
-                    guard try await client.call(.leaseKeepAlive, .with { $0.id = lease }).ttl > 0 else { return }
-                    lastRenewal = .now
-                } catch is CallError {
-                    if lastRenewal.duration(to: .now) > .seconds(seconds) { return }
-                }
-            }
-        }
-
-        /// Revokes the lease, which deletes its keys.
-        func close() async throws { _ = try await client.call(.leaseRevoke, .with { $0.id = lease }) }
-
-        /// Creates a key under `name/`, and waits until all keys created there before it are deleted.
+        /// Creates a key under `name/`, waits until all keys created there before it are deleted, and runs `body`. Then revokes the
+        /// lease, which deletes the key.
         ///
-        /// - Returns: The key, and the revision of the last response.
-        /// - Throws: `CommandError` if the key was deleted during the wait.
-        func acquire(_ name: String, value: [UInt8]) async throws -> (key: [UInt8], revision: Int64) {
+        /// - Parameter body: Receives the key and its state. It is cancelled as soon as the session expires.
+        /// - Throws: `Expired`, `CallError`, the error of `body`, or `CommandError` after an interrupt during the wait.
+        func withTurn(
+            in name: String, value: [UInt8] = [], context: ControlContext,
+            _ body: @escaping @Sendable ([UInt8], Etcdserverpb_RangeResponse) async throws -> Void
+        ) async throws {
+            @Sendable func queueAndRun() async throws {
+                let claim = try await context.unlessInterrupted { try await enqueue(name, value: value) }
+                try await V3.race(
+                    { try await requireKey(of: claim) },
+                    { try await body(claim.key, context.unlessInterrupted { try await waitForTurn(of: claim) }) })
+            }
+            do {
+                try await V3.race(keepAlive, queueAndRun)
+            } catch let error where !(error is Expired) {
+                // If this fails too, the lease expires.
+                try? await close(within: client.callTimeout)
+                throw error
+            }
+            // The work is done, so an outage should not make the command fail while the lease lasts.
+            try await close(within: max(client.callTimeout, min(.seconds(seconds), Client.noTimeout)))
+        }
+
+        /// Ends only with an error.
+        @Sendable private func keepAlive() async throws {
+            do { try await client.keepAlive(lease: lease, seconds: seconds, since: requestedAt) } catch let failure as CallError {
+                throw Expired(failure: failure)
+            }
+            throw Expired()
+        }
+
+        private func close(within timeout: Duration) async throws {
+            _ = try await client.call(.leaseRevoke, .with { $0.id = lease }, timeout: timeout)
+        }
+
+        private func enqueue(_ name: String, value: [UInt8]) async throws -> Claim {
             let prefix = Array("\(name)/".utf8)
             let key = prefix + Array(GoFormat.hex(UInt64(bitPattern: lease)).utf8)
             let isAbsent = Etcdserverpb_Compare.with {
@@ -61,26 +93,54 @@ extension V3 {
             guard response.succeeded else {
                 throw CommandError(v3: "the key \(String(decoding: key, as: UTF8.self)) was created by another client")
             }
-            let created = response.header.revision
+            return Claim(prefix: prefix, key: key, created: response.header.revision)
+        }
+
+        /// Outlasts an outage for as long as the lease does. Returns the state of the key.
+        private func waitForTurn(of claim: Claim) async throws -> Etcdserverpb_RangeResponse {
             while true {
                 // Watch only the immediate predecessor, so that each release wakes a single waiter.
-                var request = KeyRange.prefix(prefix).rangeRequest
-                request.maxCreateRevision = max(created, 0) - 1
+                var request = KeyRange.prefix(claim.prefix).rangeRequest
+                request.maxCreateRevision = max(claim.created, 0) - 1
                 request.sortTarget = .create
                 request.sortOrder = .descend
                 request.limit = 1
-                let earlier = try await client.call(.range, request)
-                guard let predecessor = earlier.kvs.first else { break }
-                var watch = Watch(
-                    client: client, range: KeyRange(key: Array(predecessor.key)), revision: earlier.header.revision)
-                try await watch.run { message in
-                    !message.canceled && !message.events.contains { $0.type == .delete }
-                }
+                let earlier = try await client.call(.range, request, timeout: Client.noTimeout)
+                // The session's own key may be gone too, before its watch has said so.
+                guard let predecessor = earlier.kvs.first else { return try await readKey(of: claim) }
+                _ = try await waitForDeletion(of: Array(predecessor.key), after: earlier.header.revision)
             }
-            // The lease may have ended during the wait, and `keepAlive` notices that only at the next renewal.
-            let own = try await client.call(.range, KeyRange(key: key).rangeRequest)
-            guard own.kvs.first?.createRevision == created else { throw CommandError(v3: "session expired") }
-            return (key, own.header.revision)
+        }
+
+        /// Throws `Expired` when the key is deleted. A renewal would show a revoked lease only up to a third of the TTL later.
+        private func requireKey(of claim: Claim) async throws {
+            var revision = claim.created
+            while true {
+                do {
+                    if try await waitForDeletion(of: claim.key, after: revision) { throw Expired() }
+                    revision = try await readKey(of: claim).header.revision
+                } catch is CallError {
+                    // The renewals decide whether the session outlasts this.
+                }
+                try await Task.sleep(for: Self.rewatchDelay)
+            }
+        }
+
+        /// Returns false if the server cancels the watch first, as after a compaction.
+        private func waitForDeletion(of key: [UInt8], after revision: Int64) async throws -> Bool {
+            var watch = Watch(client: client, range: KeyRange(key: key), revision: Watch.revision(after: revision))
+            var isDeleted = false
+            try await watch.run { message in
+                isDeleted = message.events.contains { $0.type == .delete && $0.kv.key.elementsEqual(key) }
+                return !isDeleted
+            }
+            return isDeleted
+        }
+
+        private func readKey(of claim: Claim) async throws -> Etcdserverpb_RangeResponse {
+            let own = try await client.call(.range, KeyRange(key: claim.key).rangeRequest, timeout: Client.noTimeout)
+            guard own.kvs.first?.createRevision == claim.created else { throw Expired() }
+            return own
         }
     }
 
@@ -92,5 +152,18 @@ extension V3 {
             guard let value = try await group.next() else { throw CancellationError() }
             return value
         }
+    }
+}
+
+extension ControlContext {
+    fileprivate func unlessInterrupted<Value: Sendable>(_ operation: @escaping @Sendable () async throws -> Value) async throws
+        -> Value
+    {
+        try await V3.race(
+            operation,
+            {
+                await waitForInterrupt()
+                throw CommandError(v3: "context canceled")
+            })
     }
 }

@@ -6,8 +6,10 @@ extension V3 {
     /// A watch that survives reconnections by resuming after the last revision received.
     struct Watch: Sendable {
         private static let retryDelay = Duration.milliseconds(100)
+        /// The watch ID of a response that concerns the whole stream.
+        private static let streamID: Int64 = -1
 
-        private(set) var client: Client
+        let client: Client
         let range: KeyRange
         var includesPrevious = false
         var reportsProgress = false
@@ -22,6 +24,7 @@ extension V3 {
             async throws
         {
             var (isFinished, wantsProgress) = (false, requestsProgress)
+            var mayLogIn = true
             while !isFinished {
                 let creation = Etcdserverpb_WatchCreateRequest.with {
                     $0.key = Data(range.key)
@@ -32,32 +35,55 @@ extension V3 {
                 }
                 var requests: [Etcdserverpb_WatchRequest] = [.with { $0.createRequest = creation }]
                 if wantsProgress { requests.append(.with { $0.progressRequest = .init() }) }
+                let token = client.token
+                var cancellation: Etcdserverpb_WatchResponse?
+                // The consumer may call another cluster, whose failure is no reason to deliver the events again.
+                var isConsuming = false
                 do {
                     try await client.stream(.watch, requests) { message in
-                        if message.canceled {
-                            isFinished = true
-                            _ = try await consume(message)
+                        guard !message.canceled else {
+                            cancellation = message
                             return false
                         }
                         guard !message.created else {
                             if revision == 0 { revision = Self.revision(after: message.header.revision) }
+                            mayLogIn = true
                             return true
                         }
+                        isConsuming = true
                         isFinished = try await !consume(message)
+                        isConsuming = false
                         // Advance only after `consume` returns, so that unconsumed events are delivered again.
                         if let last = message.events.last, last.hasKv {
                             revision = max(revision, Self.revision(after: last.kv.modRevision))
-                        } else {
+                        } else if message.watchID == Self.streamID {
+                            // etcd 3.4 answers a progress request before the events that it still owes.
                             wantsProgress = false
+                        } else {
+                            revision = max(revision, Self.revision(after: message.header.revision))
                         }
                         return !isFinished
                     }
-                } catch CallError.connectionLost, CallError.deadlineExceeded, CallError.rejected(CallError.unavailable, _) {
-                    // Retry on the next endpoint, or on the same one once it is back.
-                    client.rotateEndpoints()
+                    if mayLogIn, Self.mayBlameToken(cancellation), try await client.renewToken(replacing: token) {
+                        mayLogIn = false
+                        continue
+                    }
+                } catch let failure as CallError where failure.isTransient && !isConsuming {
+                    // The client turns to another member, or to the same one once it is back.
+                    cancellation = nil
+                }
+                if let cancellation {
+                    _ = try await consume(cancellation)
+                    return
                 }
                 if !isFinished { try await Task.sleep(for: Self.retryDelay) }
             }
+        }
+
+        /// A server rejects the token of a watch by cancelling it. etcd 3.4 then gives "permission denied" as the reason.
+        private static func mayBlameToken(_ cancellation: Etcdserverpb_WatchResponse?) -> Bool {
+            guard let reason = cancellation?.cancelReason else { return false }
+            return CallError.blamesToken(reason) || reason.hasSuffix("permission denied")
         }
 
         /// Returns the next revision, clamped because the number comes from the server.

@@ -1,4 +1,5 @@
 import EtcdClient
+import GRPCTransport
 import GoCompat
 import HTTPTransport
 import TLS
@@ -10,9 +11,7 @@ extension V3 {
         fileprivate let values: ParsedFlags
         package let format: Printer.Format
         let release: EtcdRelease
-        let tls: TLSPolicy
-        /// The scheme for endpoints that have none.
-        let scheme: String
+        let tls: Encryption
 
         /// The flags that the command line or the environment has set.
         var given: Set<String> { values.given }
@@ -88,30 +87,40 @@ extension V3 {
                 throw CommandError(v3: "unsupported output format", status: CommandError.badFeature)
             }
             self.format = format
-            for name in ["cert", "key", "cacert"] where flags.given.contains(name) && flags.optionalString(name) == nil {
-                throw CommandError(usage: "empty string is passed to --\(name) option")
-            }
-            (tls, scheme) = try Self.tlsConfiguration(
-                certificate: flags.optionalString("cert"), key: flags.optionalString("key"),
-                caFile: flags.optionalString("cacert"),
-                trustsAnyServer: flags.bool("insecure-skip-tls-verify"),
-                requiresTLS: !flags.bool("insecure-transport"))
+            var files = TLSSettings()
+            files.certificateFile = flags.optionalString("cert")
+            files.keyFile = flags.optionalString("key")
+            files.trustedCAFile = flags.optionalString("cacert")
+            files.trustsAnyServer = flags.bool("insecure-skip-tls-verify")
+            tls = Encryption(settings: files, isRequired: !flags.bool("insecure-transport"))
         }
 
-        /// - Returns: The TLS policy, and the scheme for endpoints that have none.
-        static func tlsConfiguration(
-            certificate: String?, key: String?, caFile: String?, trustsAnyServer: Bool = false, requiresTLS: Bool
-        ) throws(CommandError) -> (TLSPolicy, String) {
-            var tls = TLSSettings()
-            (tls.certificateFile, tls.keyFile, tls.trustedCAFile, tls.trustsAnyServer) = (
-                certificate, key, caFile, trustsAnyServer
-            )
-            let scheme = tls.isEmpty && !requiresTLS ? "http://" : "https://"
-            do throws(TLSError) {
-                return (try .forClient(tls), scheme)
-            } catch {
-                throw CommandError(usage: error.description)
+        /// The settings of a client, with the meaning that etcdctl gives to a duration of 0.
+        fileprivate var clientSettings: V3Client.Settings {
+            func positive(_ name: String) -> Duration? { values.duration(name) > 0 ? .nanoseconds(values.duration(name)) : nil }
+            var settings = V3Client.Settings()
+            // Large, because a range response can contain every key.
+            settings.maxMessageBytes = 1 << 30
+            settings.callTimeout = commandTimeout
+            settings.dialTimeout = positive("dial-timeout") ?? commandTimeout
+            settings.keepAlive = positive("keepalive-time").map {
+                GRPCClient.KeepAlive(interval: $0, timeout: positive("keepalive-timeout") ?? .seconds(20))
             }
+            settings.metadata = ["user-agent": "etclitectl"]
+            return settings
+        }
+    }
+
+    /// The TLS options for one cluster. Only a command that connects reads the files.
+    struct Encryption: Sendable {
+        let settings: TLSSettings
+        let isRequired: Bool
+
+        /// The scheme for endpoints that have none.
+        var scheme: String { settings.isEmpty && !isRequired ? "http://" : "https://" }
+
+        func load() throws(CommandError) -> TLSPolicy {
+            do throws(TLSError) { return try .forClient(settings) } catch { throw CommandError(usage: error.description) }
         }
     }
 
@@ -148,6 +157,9 @@ extension V3 {
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
         package func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
             let values = options.values
+            for name in ["cert", "key", "cacert"] where values.given.contains(name) && values.optionalString(name) == nil {
+                throw CommandError(usage: "empty string is passed to --\(name) option")
+            }
             var texts = try await context.discoverEndpoints(
                 in: values.optionalString("discovery-srv"), name: values.string("discovery-srv-name"),
                 allowInsecure: values.bool("insecure-discovery"), errorPrefix: "Error: ")
@@ -155,18 +167,15 @@ extension V3 {
                 String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
             }
             if texts.isEmpty { texts = listed.isEmpty ? [Options.defaultEndpoint] + moreDefaults : listed }
-            var client = client(try texts.map { try Self.endpoint($0, scheme: options.scheme) }, tls: options.tls)
-            client.base.token = options.token
-            return client
+            return try client(texts, tls: options.tls, token: options.token)
         }
 
-        func client(_ endpoints: [Endpoint], tls: TLSPolicy) -> Client {
-            // A dial timeout of 0 means the command timeout.
-            let dialTimeout = Duration.nanoseconds(options.values.duration("dial-timeout"))
-            let base = V3Client(
-                http: context.http.with(tls), maxMessageBytes: Client.maxMessageBytes,
-                dialTimeout: dialTimeout > .zero ? dialTimeout : options.commandTimeout, metadata: ["user-agent": "etclitectl"])
-            return Client(endpoints: endpoints, base: base, callTimeout: options.commandTimeout, logFailover: console.errorLine)
+        func client(_ addresses: [String], tls: Encryption, token: String? = nil) throws -> Client {
+            var settings = options.clientSettings
+            settings.report = console.errorLine
+            return try Client(
+                endpoints: addresses.map { try Self.endpoint($0, scheme: tls.scheme) }, http: context.http.with(tls.load()),
+                settings: settings, token: token)
         }
 
         package static func endpoint(_ text: String, scheme: String) throws(CommandError) -> Endpoint {

@@ -77,7 +77,7 @@ extension V3 {
                 }
             // A command shared with API 2.
             case .v2(let body):
-                let options = try GlobalOptions(FlagParser(flags: GlobalOptions.flags).defaults, environment: [:])
+                let options = GlobalOptions(FlagParser(flags: GlobalOptions.flags).defaults, environment: [:])
                 try await body(Ctl.Invocation(flags: parsed.flags, options: options, context: context))
             case .group, .unsupported: break
             }

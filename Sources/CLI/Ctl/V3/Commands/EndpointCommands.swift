@@ -185,14 +185,13 @@ extension V3 {
 extension V3.Invocation {
     /// Returns a client for the configured endpoints or, with `--cluster`, for those that the members publish.
     func selectedEndpoints() async throws -> V3.Client {
-        var client = try await connect()
+        let client = try await connect()
         guard flags.bool("cluster") else { return client }
         do {
             let urls = try await client.call(.memberList).members.flatMap(\.clientUrls)
-            client.endpoints = try urls.map { try Self.endpoint($0, scheme: options.scheme) }
+            return client.using(try urls.map { try Self.endpoint($0, scheme: options.tls.scheme) })
         } catch let failure as V3.CallError {
             throw CommandError(v3: "failed to fetch endpoints from etcd cluster member list: \(failure)")
         }
-        return client
     }
 }

@@ -67,25 +67,30 @@ extension V3 {
         @Sendable static func keepAlive(_ invocation: Invocation) async throws {
             let id = try id(invocation, "lease keep-alive command needs lease ID as argument")
             let client = try await invocation.connect()
-            while true {
-                let response = try await call(.leaseKeepAlive, .with { $0.id = id }, with: client)
+            func printRenewal(_ response: Etcdserverpb_LeaseKeepAliveResponse) throws {
                 let seconds = response.ttl
-                guard seconds > 0 else {
-                    if invocation.flags.bool("once") {
-                        throw CommandError(v3: "etcdserver: requested lease not found", status: CommandError.badConnection)
-                    }
-                    if invocation.printer.format == .simple {
-                        invocation.console.line("lease \(GoFormat.lease(id)) expired or revoked.")
-                    }
-                    return
-                }
                 try invocation.printer.print(
                     lease: response.header, simple: { $0.add("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))") },
                     fields: ["\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(seconds)"],
                     json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
-                if invocation.flags.bool("once") { return }
-                try await Task.sleep(for: Session.renewalInterval(seconds: seconds))
             }
+            let sentAt = ContinuousClock.now
+            let first = try await call(.leaseKeepAlive, .with { $0.id = id }, with: client)
+            if first.ttl > 0 {
+                try printRenewal(first)
+                if invocation.flags.bool("once") { return }
+                do {
+                    try await client.keepAlive(lease: id, seconds: first.ttl, since: sentAt, onRenewal: printRenewal)
+                } catch let failure as CallError {
+                    throw CommandError(
+                        v3:
+                            "lease \(GoFormat.lease(id)) was not renewed within its TTL (\(failure)); check it with lease timetolive",
+                        status: CommandError.badConnection)
+                }
+            } else if invocation.flags.bool("once") {
+                throw CommandError(v3: "etcdserver: requested lease not found", status: CommandError.badConnection)
+            }
+            if invocation.printer.format == .simple { invocation.console.line("lease \(GoFormat.lease(id)) expired or revoked.") }
         }
 
         private static func id(_ invocation: Invocation, _ usage: String) throws(CommandError) -> Int64 {

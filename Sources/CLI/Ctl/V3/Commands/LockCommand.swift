@@ -12,30 +12,34 @@ extension V3 {
             let (client, context) = (try await invocation.connect(), invocation.context)
             let session = try await Session(client, seconds: invocation.flags.int("ttl"))
             do {
-                let (key, revision) = try await session.acquire(name, unlessInterrupted: context, orFailWith: "session expired")
-                guard program.isEmpty else { return try await runHoldingLock(session, key, revision, program, invocation) }
-                let pair = try await client.call(.range, KeyRange(key: key).rangeRequest)
-                guard !pair.kvs.isEmpty else { throw CommandError(v3: "lock lost on init") }
-                try invocation.printer.print(range: pair)
-                try await session.hold(untilInterrupted: context, orFailWith: "session expired")
-            } catch {
-                try? await session.close()
-                throw error
+                try await session.withTurn(in: name, context: context) { key, state in
+                    guard program.isEmpty else {
+                        return try await runHoldingLock(program, key, state.header.revision, invocation)
+                    }
+                    try invocation.printer.print(range: state)
+                    await context.waitForInterrupt()
+                }
+            } catch let expiry as Session.Expired {
+                throw CommandError(v3: expiry.description)
             }
         }
 
-        /// Runs the program while holding the lock. Ctrl-C reaches the program directly, and the lock is held until it exits.
-        private static func runHoldingLock(
-            _ session: Session, _ key: [UInt8], _ revision: Int64, _ program: [String], _ invocation: Invocation
-        ) async throws {
-            let context = invocation.context
-            var environment = context.environment
+        /// Runs the program to its end, even if the lock is lost, as etcdctl does. Ctrl-C reaches the program directly, and the lock
+        /// is held until it exits.
+        private static func runHoldingLock(_ program: [String], _ key: [UInt8], _ revision: Int64, _ invocation: Invocation)
+            async throws
+        {
+            var environment = invocation.context.environment
             environment["ETCD_LOCK_KEY"] = environment["ETCD_LOCK_KEY"] ?? String(decoding: key, as: UTF8.self)
             environment["ETCD_LOCK_REV"] = environment["ETCD_LOCK_REV"] ?? String(revision)
-            let backgroundTasks = [Task { await context.waitForInterrupt() }, Task { _ = try? await session.keepAlive() }]
-            let reason = await ChildProcess.run(program, environment: environment)
-            for task in backgroundTasks { task.cancel() }
-            try await session.close()
+            try Task.checkCancellation()
+            let reason = await withTaskCancellationHandler {
+                await ChildProcess.run(program, environment: environment)
+            } onCancel: {
+                invocation.console.errorLine(
+                    "Error: session expired: the lease or its key is lost, and another client may hold the lock; "
+                        + "the command is still running, so stop it if it must run alone")
+            }
             if let reason { throw CommandError(v3: reason) }
         }
     }
@@ -60,13 +64,12 @@ extension V3 {
             }
             let session = try await Session(client, seconds: sessionSeconds)
             do {
-                let (key, _) = try await session.acquire(
-                    arguments[0], value: Array(arguments[1].utf8), unlessInterrupted: context, orFailWith: "context canceled")
-                try invocation.printer.print(range: await client.call(.range, KeyRange(key: key).rangeRequest))
-                try await session.hold(untilInterrupted: context, orFailWith: "elect: session expired")
-            } catch {
-                try? await session.close()
-                throw error
+                try await session.withTurn(in: arguments[0], value: Array(arguments[1].utf8), context: context) { _, state in
+                    try invocation.printer.print(range: state)
+                    await context.waitForInterrupt()
+                }
+            } catch let expiry as Session.Expired {
+                throw CommandError(v3: "elect: \(expiry)")
             }
         }
 
@@ -77,7 +80,7 @@ extension V3 {
                 request.sortTarget = .create
                 request.sortOrder = .ascend
                 request.limit = 1
-                var response = try await client.call(.range, request)
+                var response = try await client.call(.range, request, timeout: Client.noTimeout)
                 let next = Watch.revision(after: response.header.revision)
                 guard let leader = response.kvs.first else {
                     var arrival = Watch(client: client, range: .prefix(prefix), revision: next)
@@ -103,35 +106,5 @@ extension V3 {
                 }
             }
         }
-    }
-}
-
-extension V3.Session {
-    /// Keeps the session alive while it waits for its turn. Throws `text` if the lease expires first.
-    fileprivate func acquire(
-        _ name: String, value: [UInt8] = [], unlessInterrupted context: ControlContext, orFailWith text: String
-    ) async throws -> (key: [UInt8], revision: Int64) {
-        try await V3.race(
-            { throw CommandError(v3: try await keepAlive(untilInterrupted: context) ? "context canceled" : text) },
-            { try await acquire(name, value: value) })
-    }
-
-    /// Keeps the session alive until an interrupt, then closes it. Throws if the lease expires first.
-    fileprivate func hold(untilInterrupted context: ControlContext, orFailWith text: String) async throws {
-        guard try await keepAlive(untilInterrupted: context) else { throw CommandError(v3: text) }
-        try await close()
-    }
-
-    /// Returns false if the lease expires first.
-    private func keepAlive(untilInterrupted context: ControlContext) async throws -> Bool {
-        try await V3.race(
-            {
-                await context.waitForInterrupt()
-                return true
-            },
-            {
-                try await keepAlive()
-                return false
-            })
     }
 }

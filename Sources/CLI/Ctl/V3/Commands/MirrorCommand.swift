@@ -1,8 +1,11 @@
 import EtcdProto
 import FoundationEssentials
 import SwiftProtobuf
+import TLS
 
 /// The `make-mirror` command: copies keys to another cluster, then replicates every change until an error occurs.
+///
+/// It waits for a cluster that is unreachable, but ends at a write whose outcome is unknown.
 extension V3 {
     enum MirrorCommand {
         private static let pageSize: Int64 = 1000
@@ -15,13 +18,13 @@ extension V3 {
             guard !flags.bool("no-dest-prefix") || text("dest-prefix") == nil else {
                 throw CommandError(usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
             }
-            let (tls, scheme) = try Options.tlsConfiguration(
-                certificate: text("dest-cert"), key: text("dest-key"), caFile: text("dest-cacert"),
-                requiresTLS: !flags.bool("dest-insecure-transport"))
-            let destination = try await invocation.client(
-                [Invocation.endpoint(invocation.arguments[0], scheme: scheme)], tls: tls
-            )
-            .authenticated(as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
+            var files = TLSSettings()
+            files.certificateFile = text("dest-cert")
+            files.keyFile = text("dest-key")
+            files.trustedCAFile = text("dest-cacert")
+            let tls = Encryption(settings: files, isRequired: !flags.bool("dest-insecure-transport"))
+            let destination = try await invocation.client(invocation.arguments, tls: tls)
+                .authenticated(as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
             let prefix = Array(flags.string("prefix").utf8)
             let mirror = MirrorSync(
                 source: try await invocation.connect(), destination: destination, prefix: prefix,
@@ -65,9 +68,9 @@ extension V3 {
                     var request = range.rangeRequest
                     request.revision = revision
                     request.limit = pageSize
-                    let page = try await source.call(.range, request)
+                    let page = try await source.call(.range, request, timeout: Client.noTimeout)
                     for pair in page.kvs {
-                        _ = try await destination.call(.put, putRequest(pair))
+                        _ = try await destination.call(.put, putRequest(pair), timeout: Client.noTimeout)
                         count.add(1)
                     }
                     guard page.more, let last = page.kvs.last else { return revision }
@@ -81,7 +84,8 @@ extension V3 {
                 while let revision = rest.first?.kv.modRevision {
                     let batch = rest.prefix { $0.kv.modRevision == revision }.prefix(maxOperations)
                     rest = rest[batch.endIndex...]
-                    _ = try await destination.call(.transaction, .with { $0.success = batch.map(operation) })
+                    _ = try await destination.call(
+                        .transaction, .with { $0.success = batch.map(operation) }, timeout: Client.noTimeout)
                     count.add(batch.count)
                 }
             }

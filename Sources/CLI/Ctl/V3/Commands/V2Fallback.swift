@@ -24,8 +24,9 @@ extension V3 {
             }
             // Without `quorum`, as the v2 command reads, and so that a missing v3 key costs no second round of consensus.
             let request = ClusterRequest.get(key, sorted: false, quorum: false)
+            let endpoints = await client.endpointsByLiveness()
             let deadline = ContinuousClock.now + client.callTimeout
-            for endpoint in client.endpoints where ContinuousClock.now < deadline {
+            for endpoint in endpoints where ContinuousClock.now < deadline {
                 let url = endpoint.url.with(target: request.target(below: endpoint.url.target))
                 let deadlines = HTTPClientDeadlines(
                     connect: client.dialTimeout, total: ContinuousClock.now.duration(to: deadline))

@@ -3,7 +3,7 @@ import GoCompat
 import SwiftProtobuf
 
 extension SwiftProtobuf.Message {
-    /// The `-w protobuf` output. Encoding fails only above 2 GiB, which is more than `Client` accepts in a response.
+    /// The `-w protobuf` output. Encoding fails only above 2 GiB, which is more than the client accepts in a response.
     var protobuf: [UInt8] { (try? serializedBytes()) ?? [] }
 
     /// The `-w json` output. As in etcdctl, this is Go's encoding of the generated structs. It differs from protobuf's JSON with
