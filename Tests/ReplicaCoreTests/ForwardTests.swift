@@ -20,44 +20,90 @@ struct ForwardTests {
         #expect(cluster.violations.isEmpty)
     }
 
-    @Test("The retransmission timeout grows with the size of a forward, and a lost link triggers an early retry")
-    func retryTimeoutScalesWithSizeAndShrinksOnLinkLoss() {
-        var settings = ReplicaSettings()
-        settings.minForwardBytesPerMillisecond = 1000
-        for (bytes, wait) in [(100, 200), (10_000_000, 10_000)] as [(Int, UInt64)] {
-            var core = RaftCore(
-                id: MemberID(1), hardState: HardState(), log: TermRuns(),
-                configuration: Configuration(voters: [MemberID(1), MemberID(2)]),
-                changes: [], applied: 0, now: 0, seed: 1)
-            var output = CoreOutput()
-            core.step(
-                .received(Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0))), at: 0,
-                into: &output)
-            var machine = ReplicaMachine(
-                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [],
-                applied: .origin, incarnation: 1,
-                settings: settings)
-            var times: [UInt64] = []
-            func deliver(_ event: ReplicaEvent, at time: UInt64) {
-                var effects = ReplicaEffects()
-                machine.handle(event, at: time, into: &effects)
-                for case .forward in effects.send { times.append(time) }
+    @Test("A forward on a slow link is not sent again, even if the answers to earlier probes arrive late")
+    func forwardInTransitIsOnlyProbed() {
+        var follower = Follower()
+        let first = follower.propose(7)
+        follower.wait(5000)
+        let earlyProbes = follower.probes
+        follower.acknowledge(first)
+        let second = follower.propose(8)
+        follower.wait(5000)
+        #expect(earlyProbes > 1 && follower.probes > earlyProbes)
+        for _ in 0..<earlyProbes { follower.acknowledge(first) }
+        #expect(follower.sent == [first, second])
+    }
+
+    @Test("A forward is sent again once the answer to a later probe does not acknowledge it")
+    func answeredProbeTriggersRetransmission() {
+        var follower = Follower()
+        let number = follower.propose(7)
+        follower.deliver(.linkLost(Follower.leader))
+        follower.wait(50)
+        #expect(follower.probes == 1 && follower.sent == [number], "a lost link brings the probe forward")
+        follower.acknowledge(0)
+        #expect(follower.sent == [number, number])
+        follower.acknowledge(0)
+        #expect(follower.sent == [number, number], "no probe has followed the copy")
+    }
+
+    @Test("Lost probes only delay the retransmission of a later forward")
+    func lostProbesDoNotPreventRetransmission() {
+        var follower = Follower()
+        let first = follower.propose(7)
+        follower.wait(5000)
+        let lostProbes = follower.probes
+        follower.acknowledge(first)
+        let second = follower.propose(8)
+        follower.wait(200)
+        for _ in 0...lostProbes {
+            follower.acknowledge(first)
+            follower.wait(50)
+        }
+        #expect(follower.sent == [first, second, second])
+    }
+
+    /// A follower whose leader is played by the test.
+    private struct Follower {
+        static let (id, leader) = (MemberID(1), MemberID(2))
+
+        /// The numbers of the forwards with payloads.
+        private(set) var sent: [UInt64] = []
+        private(set) var probes = 0
+        private var now: UInt64 = 0
+        private var machine = ReplicaMachine(
+            core: RaftCore(
+                id: Follower.id, hardState: HardState(), log: TermRuns(),
+                configuration: Configuration(voters: [Follower.id, Follower.leader]),
+                changes: [], applied: 0, now: 0, seed: 1),
+            policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [], applied: .origin,
+            incarnation: 1)
+
+        mutating func deliver(_ event: ReplicaEvent) {
+            var effects = ReplicaEffects()
+            machine.handle(event, at: now, into: &effects)
+            for case .forward(_, _, _, let number, let payloads) in effects.send {
+                if payloads.isEmpty { probes += 1 } else { sent.append(number) }
             }
-            deliver(.proposed([EntryPayload(kind: .keys, value: [UInt8](repeating: 1, count: bytes), request: 7)]), at: 10)
-            for time in stride(from: UInt64(20), to: wait, by: 10) {
-                let heartbeat = Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: time, commit: 0))
-                deliver(.received(.raft(heartbeat, payloads: [])), at: time)
-                deliver(.tick, at: time)
+        }
+
+        mutating func wait(_ milliseconds: Int) {
+            for _ in 0..<milliseconds / 10 {
+                now += 10
+                let heartbeat = Message(from: Self.leader, to: Self.id, term: 1, body: .heartbeat(round: now, commit: 0))
+                deliver(.received(.raft(heartbeat, payloads: [])))
             }
-            #expect(times == [10], "\(bytes) bytes")
-            deliver(.linkLost(MemberID(2)), at: wait)
-            deliver(
-                .received(
-                    .raft(
-                        Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0)), payloads: [])
-                ), at: wait + 60)
-            deliver(.tick, at: wait + 60)
-            #expect(times == [10, wait + 60], "\(bytes) bytes")
+        }
+
+        /// Returns the number of the forward.
+        mutating func propose(_ request: UInt64) -> UInt64 {
+            wait(10)
+            deliver(.proposed([Cluster.set(request)]))
+            return sent.last ?? 0
+        }
+
+        mutating func acknowledge(_ number: UInt64) {
+            deliver(.received(.forwarded(from: Self.leader, to: Self.id, term: 1, number: number)))
         }
     }
 

@@ -159,6 +159,7 @@ extension ReplicaMachine {
         var acknowledged = number
         switch inbox.classify(number, from: from, term: term) {
         case .gap: return
+        // This also answers the probes of `ForwardStream`.
         case .duplicate(let last): acknowledged = last
         case .next:
             // New keys must also respect the limits that apply to local clients.

@@ -19,12 +19,9 @@ package struct ReplicaSettings: Sendable {
     /// The number of forwards in one term after which the sender starts a new incarnation; at least 1. The default is the most
     /// that the counter holds.
     package var maxForwardsPerIncarnation = ForwardStream.maxCount
-    /// The initial and maximum retransmission timeouts for an unacknowledged forward.
+    /// The initial and maximum intervals at which a follower asks whether an unacknowledged forward has arrived.
     package var forwardRetryMilliseconds: UInt64 = 200
     package var maxForwardRetryMilliseconds: UInt64 = 2000
-    /// The assumed minimum link speed, 1 MB/s. The retransmission timeout is extended by the time that the bytes in flight need
-    /// at this speed.
-    package var minForwardBytesPerMillisecond = 1000
     /// The number of queued membership changes. Further changes are rejected with `MembershipError.notNow`.
     package var maxWaitingChanges = 64
 

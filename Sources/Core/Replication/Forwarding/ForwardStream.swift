@@ -1,6 +1,6 @@
 import Raft
 
-/// Sequence numbers, send window and retransmission timer for the proposals forwarded to the leader of one term.
+/// Sequence numbers, send window and loss detection for the proposals forwarded to the leader of one term.
 ///
 /// A number consists of the sender's incarnation (40 bits, higher than all its earlier ones) and a counter from 1 (24 bits). The
 /// leader accepts the next number of the same incarnation, or the first number of a later one. Delayed messages from an earlier
@@ -8,6 +8,11 @@ import Raft
 ///
 /// When the counter is exhausted, the sender starts the next incarnation, but only after every message is acknowledged. Otherwise
 /// the first message of the new incarnation could overtake a lost one, which the leader would then take for a duplicate.
+///
+/// A timeout does not show that a message is lost: a slow link may still be delivering it. So the timer sends only a *probe*, an
+/// empty message with the number 0. The leader, of any release, takes that for a duplicate and repeats its last acknowledgement.
+/// Forwards keep their order on a connection, so the messages that precede an answered probe and are still unacknowledged were
+/// lost or rejected. Only then are they sent again. A wrong conclusion costs bandwidth, but the leader ignores the copies.
 struct ForwardStream: Sendable {
     private(set) var term: Term = 0
     private var incarnation: UInt64
@@ -18,8 +23,19 @@ struct ForwardStream: Sendable {
     private var inflightBytes = 0
     private(set) var retryAt: UInt64?
     private var retryTimeout: UInt64
+    /// For each unanswered probe, the number of the last message before it. An answer counts for the oldest one, so a lost probe
+    /// can only delay a retransmission.
+    private var probes = Queue<UInt64>()
+    private var isRetransmissionDue = false
     private let settings: ReplicaSettings
 
+    /// The repetition that the unacknowledged messages need.
+    enum Retry {
+        case probe
+        case retransmit
+    }
+
+    static let probeNumber: UInt64 = 0
     static let countBits: UInt64 = 24
     static let maxCount: UInt64 = 1 << countBits - 1
     private static let maxIncarnation: UInt64 = 1 << 40 - 1
@@ -44,6 +60,7 @@ struct ForwardStream: Sendable {
         term = newTerm
         count = 0
         acknowledged = 0
+        probes.removeAll()
         clearInflight()
     }
 
@@ -62,23 +79,32 @@ struct ForwardStream: Sendable {
         count += 1
         inflightMessages += 1
         inflightBytes += bytes
-        retryAt = max(retryAt ?? now + retryTimeout, now + transmitMilliseconds)
+        retryAt = retryAt ?? now + retryTimeout
         return lastNumber
     }
 
     mutating func acknowledge(_ number: UInt64, at now: UInt64) {
-        guard number > acknowledged, number <= lastNumber else { return }
-        acknowledged = number
+        guard number <= lastNumber else { return }
+        guard number > acknowledged else { return handleProbeAnswer(at: now) }
+        markAcknowledged(number)
         retryTimeout = settings.forwardRetryMilliseconds
-        retryAt = now + retryTimeout + transmitMilliseconds
+        if retryAt != nil { retryAt = now + retryTimeout }
     }
 
-    /// Extra time for transmitting the bytes in flight. With a fixed timeout, a large message on a slow link would be resent many
-    /// times.
-    private var transmitMilliseconds: UInt64 { UInt64(max(0, inflightBytes) / settings.minForwardBytesPerMillisecond) }
+    private mutating func handleProbeAnswer(at now: UInt64) {
+        guard let probed = probes.first else { return }
+        probes.removeFirst()
+        if probed > acknowledged { return requestRetransmission() }
+        // That probe says nothing about later messages. If it was lost, and this answers a later one, the next answer will tell.
+        retrySoon(at: now)
+    }
 
     /// Records that the leader is known to have accepted all messages up to `number`.
-    mutating func markAcknowledged(_ number: UInt64) { acknowledged = max(acknowledged, number) }
+    mutating func markAcknowledged(_ number: UInt64) {
+        acknowledged = max(acknowledged, number)
+        // The answers to earlier probes would have arrived by now.
+        while let probed = probes.first, probed < acknowledged { probes.removeFirst() }
+    }
 
     mutating func removeInflight(bytes: Int) {
         inflightMessages -= 1
@@ -104,18 +130,32 @@ struct ForwardStream: Sendable {
         retryAt = now + retryTimeout / 4
     }
 
-    /// Returns whether a retransmission is due. If so, schedules the next one with exponential backoff.
-    mutating func isDue(_ current: Term, at now: UInt64) -> Bool {
-        guard current == term, let due = retryAt, now >= due else { return false }
+    /// Records that the leader has accepted none of the unacknowledged messages, and will not.
+    mutating func requestRetransmission() {
+        probes.removeAll()
+        isRetransmissionDue = retryAt != nil
+    }
+
+    /// Returns the repetition that is due, if any, and schedules the next probe with exponential backoff.
+    mutating func takeRetry(in current: Term, at now: UInt64) -> Retry? {
+        guard current == term, let due = retryAt else { return nil }
+        if isRetransmissionDue {
+            isRetransmissionDue = false
+            retryAt = now + retryTimeout
+            return .retransmit
+        }
+        guard now >= due else { return nil }
+        probes.append(lastNumber)
         retryTimeout = min(2 * retryTimeout, settings.maxForwardRetryMilliseconds)
-        retryAt = now + retryTimeout + transmitMilliseconds
-        return true
+        retryAt = now + retryTimeout
+        return .probe
     }
 
     private mutating func clearInflight() {
         inflightMessages = 0
         inflightBytes = 0
         retryAt = nil
+        isRetransmissionDue = false
         retryTimeout = settings.forwardRetryMilliseconds
     }
 }

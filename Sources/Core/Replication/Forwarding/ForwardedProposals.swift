@@ -87,7 +87,7 @@ struct ForwardedProposals: Sendable {
         return messages
     }
 
-    /// Returns the unacknowledged messages if a retransmission is due.
+    /// Returns a probe or the unacknowledged messages, if either is due.
     mutating func retransmit(from: MemberID, to leader: MemberID, term: Term, at now: UInt64) -> [PeerMessage] {
         sent.dueForRetry(in: term, at: now).map {
             .forward(from: from, to: leader, term: term, number: $0.number, payloads: $0.payloads)

@@ -67,9 +67,13 @@ struct SentProposals: Sendable {
         return batch.number
     }
 
-    /// Returns the unacknowledged batches if a retransmission is due.
+    /// Returns a probe or the unacknowledged batches, if either is due.
     mutating func dueForRetry(in term: Term, at now: UInt64) -> [Batch] {
-        stream.isDue(term, at: now) ? batches.all.filter { stream.isUnacknowledged($0) } : []
+        switch stream.takeRetry(in: term, at: now) {
+        case .probe?: return [Batch(term: term, number: ForwardStream.probeNumber, payloads: [])]
+        case .retransmit?: return batches.all.filter { stream.isUnacknowledged($0) }
+        case nil: return []
+        }
     }
 
     mutating func handleLinkLost(at now: UInt64) { stream.retrySoon(at: now) }
@@ -84,7 +88,7 @@ struct SentProposals: Sendable {
                 let bytes = batches[slot].bytes
                 batches[slot].number = stream.recordSent(bytes: bytes, at: now)
             }
-            return stream.retrySoon(at: now)
+            return stream.requestRetransmission()
         }
         let before = stream.acknowledged
         stream.acknowledge(number, at: now)
