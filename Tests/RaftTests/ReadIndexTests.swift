@@ -160,6 +160,32 @@ struct ReadIndexTests {
         #expect(harness.receive(2, 2, .readIndex(context: 9)).sent(to: 2) == [.readIndexReply(context: 9, index: nil)])
     }
 
+    @Test("A follower accepts a reply after several election timeouts, if it has heard the leader meanwhile")
+    func lateReplyOfActiveLeaderReleasesRead() {
+        var harness = follower()
+        guard case .readIndex(let number)? = harness.step(.readRequested(context: 1)).send.first?.body else {
+            Issue.record("the read was not forwarded")
+            return
+        }
+        for round in 2...31 as ClosedRange<UInt64> {
+            #expect(harness.receive(2, 1, .heartbeat(round: round, commit: 1), after: 100).readsFailed.isEmpty)
+            #expect(harness.step(.tick).readsFailed.isEmpty)
+        }
+        #expect(harness.receive(2, 1, .readIndexReply(context: number, index: 1)).readsReleased.map(\.context) == [1])
+    }
+
+    @Test("A leader waits for a read's round as long as replies to earlier rounds arrive")
+    func roundBehindCongestedLinkReleasesRead() {
+        var harness = leader()
+        harness.sleep()
+        harness.step(.readRequested(context: 1))
+        for _ in 0..<30 {
+            #expect(harness.receive(2, 1, .heartbeatReply(round: 1), after: 100).readsFailed.isEmpty)
+            #expect(harness.step(.tick).readsFailed.isEmpty)
+        }
+        #expect(harness.receive(2, 1, .heartbeatReply(round: 2)).readsReleased.map(\.context) == [1])
+    }
+
     @Test("A lost ReadIndex request is resent while the leader is active")
     func lostReadIndexRequestIsResent() {
         var harness = follower()

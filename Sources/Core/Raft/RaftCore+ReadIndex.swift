@@ -17,6 +17,9 @@ struct ForwardedReads: Sendable {
 
 /// ReadIndex: linearizable reads without a log write (thesis §6.4). The read index is the leader's commit index, confirmed by a
 /// heartbeat round that started after the request arrived.
+///
+/// A read fails after an election timeout, and its caller starts it again. That discards the replies that are on their way, so on a
+/// congested link no attempt would ever finish. The timeout therefore counts from the last sign that a reply can still come.
 extension RaftCore {
     /// Handles a read from the local caller.
     mutating func requestRead(_ context: UInt64, into output: inout CoreOutput) {
@@ -48,7 +51,8 @@ extension RaftCore {
         guard !readsInRound.isEmpty else { return }
         var acknowledgements = configuration.voters.contains(id) ? 1 : 0
         for peer in peers where peer.isVoter && peer.round >= readRound { acknowledgements += 1 }
-        if acknowledgements >= configuration.quorum { releaseReads(into: &output) }
+        if acknowledgements >= configuration.quorum { return releaseReads(into: &output) }
+        for slot in readsInRound.indices { readsInRound[slot].deadline = now + settings.electionMilliseconds }
     }
 
     private mutating func releaseReads(into output: inout CoreOutput) {
@@ -82,10 +86,10 @@ extension RaftCore {
     /// Forwards all waiting reads to the leader, unless a request is already in flight. Request numbers start at a random value
     /// in each incarnation, because a reply to a request from before a restart would carry a stale index.
     mutating func forwardReads(into output: inout CoreOutput) {
-        guard role == .follower, leader != .none, forwardedReads == nil, let first = waitingReads.first else { return }
+        guard role == .follower, leader != .none, forwardedReads == nil, !waitingReads.isEmpty else { return }
         nextReadNumber &+= 1
         forwardedReads = ForwardedReads(
-            number: nextReadNumber, contexts: waitingReads.map(\.number), deadline: first.deadline,
+            number: nextReadNumber, contexts: waitingReads.map(\.number), deadline: now + settings.electionMilliseconds,
             retryAt: now + 2 * settings.heartbeatMilliseconds)
         waitingReads.removeAll(keepingCapacity: true)
         send(.readIndex(context: nextReadNumber), to: leader, into: &output)
@@ -103,6 +107,7 @@ extension RaftCore {
     /// Resends the request if the leader is active but the reply is overdue. The request or the reply may have been lost.
     mutating func retryForwardedReads(into output: inout CoreOutput) {
         guard let reads = forwardedReads, now >= reads.retryAt else { return }
+        forwardedReads?.deadline = now + settings.electionMilliseconds
         forwardedReads?.retryAt = now + 2 * settings.heartbeatMilliseconds
         send(.readIndex(context: reads.number), to: leader, into: &output)
     }
