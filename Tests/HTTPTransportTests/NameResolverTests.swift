@@ -61,6 +61,34 @@ struct NameResolverTests {
         for future in waiting + [late] { #expect(try await future.get() == ["192.0.2.1"]) }
     }
 
+    @Test(arguments: [false, true])
+    func lastAnswerOutlastsAFailureButARemovalOnlyForPeers(keepsRemovedNames: Bool) async throws {
+        let reply = NIOLockedValueBox<[String]?>(nil)
+        func resolve(_ answer: [String]?, by resolver: NameResolver) async throws -> [String] {
+            reply.withLockedValue { $0 = answer }
+            return try await resolver.answer(.addresses(of: "a"), on: loop).get()
+        }
+        let resolver = NameResolver(keepsRemovedNames: keepsRemovedNames) { _ in reply.withLockedValue { $0 } }
+        #expect(try await resolve(nil, by: resolver).isEmpty)
+        #expect(try await resolve(["192.0.2.1"], by: resolver) == ["192.0.2.1"])
+        #expect(try await resolve(nil, by: resolver) == ["192.0.2.1"])
+        // On a busy host an answer can count as slow, and then as current for a while.
+        let expected = keepsRemovedNames ? ["192.0.2.1"] : []
+        for _ in 0..<300 where try await resolve([], by: resolver) != expected { try await Task.sleep(for: .milliseconds(100)) }
+        #expect(try await resolve([], by: resolver) == expected)
+    }
+
+    @Test func lastAnswerAdmitsACertificateWhileTheNameServerHangs() async throws {
+        let isDown = NIOLockedValueBox(false)
+        let resolver = NameResolver { [server] lookup in
+            server.answer(isDown.withLockedValue { $0 } ? .addresses(of: "dead") : lookup)
+        }
+        defer { server.release() }
+        #expect(try await rejection(["live.test"], by: resolver) == nil)
+        isDown.withLockedValue { $0 = true }
+        #expect(try await rejection(["live.test"], by: resolver) == nil)
+    }
+
     @Test func certificateNeedsOnlyOneNameWithAnAnswer() async throws {
         let resolver = NameResolver(run: server.answer)
         defer { server.release() }

@@ -92,21 +92,23 @@ bool etclite_dns_parse(const uint8_t *response, int length, void *context, void 
     return true;
 }
 
-void etclite_dns_pointers(const char *name, void *context, void (*visit)(void *, const char *)) {
+bool etclite_dns_pointers(const char *name, void *context, void (*visit)(void *, const char *)) {
     struct __res_state state;
     uint8_t response[NS_MAXMSG];
     memset(&state, 0, sizeof state);
-    if (res_ninit(&state) != 0) return;
+    if (res_ninit(&state) != 0) return false;
     int length = res_nquery(&state, name, ns_c_in, ns_t_ptr, response, sizeof response);
+    bool is_absent = length < 0 && (state.res_h_errno == HOST_NOT_FOUND || state.res_h_errno == NO_DATA);
     res_nclose(&state);
     ns_msg message;
     ns_rr answer;
     char target[NS_MAXDNAME];
-    if (length < NS_HFIXEDSZ || length > NS_MAXMSG || ns_initparse(response, length, &message) != 0) return;
+    if (length < NS_HFIXEDSZ || length > NS_MAXMSG || ns_initparse(response, length, &message) != 0) return is_absent;
     for (int i = 0; i < ns_msg_count(message, ns_s_an) && ns_parserr(&message, ns_s_an, i, &answer) == 0; i++) {
         if (ns_rr_class(answer) != ns_c_in || ns_rr_type(answer) != ns_t_ptr) continue;
         if (dn_expand(response, response + length, ns_rr_rdata(answer), target, sizeof target) != ns_rr_rdlen(answer)) continue;
         /* An escaped dot inside a label must not pass for the start of a domain. */
         if (!strchr(target, '\\')) visit(context, target);
     }
+    return true;
 }

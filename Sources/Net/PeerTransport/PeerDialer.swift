@@ -76,7 +76,7 @@ enum PeerDialer {
             let literal = host == "localhost" ? "127.0.0.1" : host
             if let address = try? SocketAddress(ipAddress: literal, port: port) { return bootstrap.connect(to: address) }
             // The connect timeout starts after the lookup, which takes longer than that if the first name server is down.
-            let addresses = HostAddresses(host, on: loop)
+            let addresses = HostAddresses(host, from: .peers, on: loop)
             let resolved = NIOLoopBound(bootstrap.resolver(addresses), eventLoop: loop)
             return addresses.all.flatMap { _ in resolved.value.connect(host: host, port: port) }
         }

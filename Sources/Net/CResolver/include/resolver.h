@@ -38,8 +38,8 @@ bool etclite_dns_parse(
     const uint8_t *_Nullable response, int length, void *_Nonnull context,
     void (*_Nonnull visit)(void *_Nonnull context, const etclite_dns_record *_Nonnull record));
 
-/* Calls `visit` with the target of each PTR record of `name`; never if the lookup fails. Blocks. */
-void etclite_dns_pointers(
+/* Calls `visit` with the target of each PTR record of `name`; never if the lookup fails. Returns false if no name server has answered. Blocks. */
+bool etclite_dns_pointers(
     const char *_Nonnull name, void *_Nullable context, void (*_Nonnull visit)(void *_Nullable, const char *_Nullable));
 
 #endif

@@ -8,31 +8,36 @@ package enum NameLookup: Hashable, Sendable {
     case names(of: String)
 
     /// Blocks for as long as `/etc/resolv.conf` allows; an event loop uses `NameResolver`. Returns nothing if the lookup fails.
-    package func run() -> [String] {
+    package func run() -> [String] { answer() ?? [] }
+
+    /// Like `run`, but nil if no name server has answered, and empty only if one has said that there is no such record.
+    func answer() -> [String]? {
         switch self {
         case .addresses(let name):
             // The C library would read a name only up to a NUL byte.
             guard !name.utf8.contains(0) else { return [] }
-            let (found, wanted) = (Self.systemAddresses(name), Self.normalized(name))
+            let wanted = Self.normalized(name)
             // In the hosts file, it may stop at the first line, and it does not ignore a trailing dot.
             let listed = Self.hostsFile().filter { $0.names.contains(wanted) }.map(\.address)
+            guard let found = Self.systemAddresses(name) else { return listed.isEmpty ? nil : listed }
             return found.allSatisfy(listed.contains) ? found + listed.filter { !found.contains($0) } : found
         case .names(let address):
             // `getnameinfo` returns one name, but a Kubernetes pod has one for each of its services.
             guard let bytes = IPAddress.bytes(address) else { return [] }
             let listed = Self.hostsFile().filter { IPAddress.bytes($0.address) == bytes }.flatMap(\.names)
-            return listed.isEmpty ? Self.pointerRecords(bytes).map { Self.normalized($0) } : listed
+            return listed.isEmpty ? Self.pointerRecords(bytes)?.map { Self.normalized($0) } : listed
         }
     }
 
     /// The name in lower case, without a trailing dot.
     static func normalized(_ name: some StringProtocol) -> String { name.dropLast(name.last == "." ? 1 : 0).lowercased() }
 
-    private static func systemAddresses(_ name: String) -> [String] {
+    private static func systemAddresses(_ name: String) -> [String]? {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var result: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(name, nil, &hints, &result) == 0, let first = result else { return [] }
+        let status = getaddrinfo(name, nil, &hints, &result)
+        guard status == 0, let first = result else { return status == EAI_AGAIN || status == EAI_SYSTEM ? nil : [] }
         defer { freeaddrinfo(first) }
         return sequence(first: first.pointee) { $0.ai_next?.pointee }.compactMap { entry in
             var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
@@ -43,18 +48,18 @@ package enum NameLookup: Hashable, Sendable {
         }
     }
 
-    private static func pointerRecords(_ address: [UInt8]) -> [String] {
+    private static func pointerRecords(_ address: [UInt8]) -> [String]? {
         let labels: [String] =
             address.count == 4
             ? address.map { String($0) } : address.flatMap { [$0 >> 4, $0 & 15] }.map { String($0, radix: 16) }
         let query = labels.reversed().joined(separator: ".") + (address.count == 4 ? ".in-addr.arpa" : ".ip6.arpa")
         var names: [String] = []
-        withUnsafeMutablePointer(to: &names) { names in
+        let isAnswered = withUnsafeMutablePointer(to: &names) { names in
             etclite_dns_pointers(query, names) { context, name in
                 if let name { context?.assumingMemoryBound(to: [String].self).pointee.append(String(cString: name)) }
             }
         }
-        return names
+        return isAnswered ? names : nil
     }
 
     private static func hostsFile() -> [(address: String, names: [String])] {
