@@ -71,6 +71,11 @@ struct BootstrapQuorumTests {
         #expect(!isEnough)
     }
 
+    @Test("A request to another member gets a second and two election timeouts", arguments: [(100, 3), (1000, 3), (5000, 11)])
+    func timeoutFollowsTheElectionTimeout(milliseconds: Int, seconds: Int) {
+        #expect(PeerClient(loop: client.loop, electionMilliseconds: milliseconds).timeoutSeconds == seconds)
+    }
+
     @Test("A shutdown cancels the wait")
     func shutdownCancelsWaiting() {
         let client = PeerClient(loop: client.loop) { true }

@@ -37,7 +37,16 @@ package struct PeerLimits: Sendable {
     /// Minimum interval between identical log events about one peer.
     package var logIntervalSeconds = 60
 
-    package init() {}
+    /// Raises the timeouts for distant members. An operator sets the election timeout to at least five round trips.
+    package init(electionMilliseconds: Int = 0) {
+        let twoElections = (2 * electionMilliseconds + 999) / 1000
+        connectTimeoutMilliseconds = max(connectTimeoutMilliseconds, electionMilliseconds)
+        tcpUserTimeoutMilliseconds = max(tcpUserTimeoutMilliseconds, electionMilliseconds)
+        handshakeTimeoutSeconds = max(handshakeTimeoutSeconds, twoElections)
+        idleTimeoutSeconds = max(idleTimeoutSeconds, twoElections)
+        transferIdleTimeoutSeconds = max(transferIdleTimeoutSeconds, twoElections)
+        transferResumeSeconds = max(transferResumeSeconds, twoElections)
+    }
 
     /// The largest `EntryPayload.size` that can be sent to a member, in a frame of its own. The storage limit is higher: a log
     /// row holds one entry and an event the values of two, while SQLite allows 1,000,000,000 bytes per row.

@@ -24,6 +24,8 @@ package struct ClientAPIConfiguration: Sendable {
     package var productVersion = "0.0.0"
     /// The time that a request may wait for the member to become ready; the same as the timeout of a write.
     package var requestTimeoutMilliseconds = 7000
+    /// The time that `/health` and `/readyz` allow for their quorum read.
+    package var probeTimeoutMilliseconds = 1000
     /// Sets the process's log level by its upper-case name. Returns false for an unknown name.
     package var setLogLevel: @Sendable (String) -> Bool = { _ in false }
     /// Returns the current metrics of the certificates of the `client` and `peer` ports.

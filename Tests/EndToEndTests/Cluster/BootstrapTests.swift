@@ -28,6 +28,15 @@ struct BootstrapTests {
         }
     }
 
+    @Test("A member that waits for a quorum names each silent member with its URL and the error")
+    func waitingMemberLogsWhyOthersAreSilent() throws {
+        let testDir = try TestDirectory()
+        let members = try ["a", "b", "c"].map { try ManualMember($0, in: testDir) }
+        try members[0].spawn(members)
+        for other in members.dropFirst() { try members[0].awaitLog("\(other.name) (\(other.peerURL): dial tcp") }
+        #expect(members[0].log.contains("connection refused"))
+    }
+
     @Test("Without a quorum, a member serves its peer port and status endpoints only, and stops on SIGTERM")
     func memberWithoutQuorumServesOnlyPeersAndProbes() throws {
         let testDir = try TestDirectory()

@@ -5,8 +5,8 @@ import ReplicaCore
 import ReplicaRuntime
 import V2Store
 
-/// Serves `/health`. A member is healthy if it is ready, has no fault, knows a leader, and completes a quorum read within
-/// a second. With `?serializable=true` it is a liveness probe, which needs neither a quorum nor a finished start.
+/// Serves `/health`. A member is healthy if it is ready, has no fault, knows a leader, and completes a quorum read in
+/// time. With `?serializable=true` it is a liveness probe, which needs neither a quorum nor a finished start.
 final class HealthProbe {
     /// Nil until the replica exists.
     var replica: (any ReplicaBackend)? { didSet { overdueReads = 0 } }
@@ -21,14 +21,15 @@ final class HealthProbe {
 
     /// A key that is never created, so that the read is one lookup and no listing. "Not found" counts as success.
     private static let path = TreePath("/_etclite/health")
-    private static let timeout = TimeAmount.seconds(1)
     private static let maxOverdueReads = 64
 
+    private let timeout: TimeAmount
     private let healthy: ByteBuffer
     /// Whether a failure has a `reason`, as since etcd 3.5.
     private let hasReasons: Bool
 
     init(configuration: ClientAPIConfiguration) {
+        timeout = .milliseconds(Int64(configuration.probeTimeoutMilliseconds))
         hasReasons = ReportedVersion(server: configuration.serverVersion).isAtLeast(.etcd35)
         // Scripts that were written for the v2 API compare the whole text.
         let hasEmptyReason = hasReasons && !configuration.isV2Enabled
@@ -73,7 +74,7 @@ final class HealthProbe {
         // The read races with the timer; the first to finish wins.
         var isCompleted = false
         let complete = { (problem: String?) in if exchange.isOpen { body(problem) } }
-        let timer = exchange.eventLoop.assumeIsolated().scheduleTask(in: Self.timeout) { [self] in
+        let timer = exchange.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [self] in
             if Swift.exchange(&isCompleted, with: true) { return }
             overdueReads += 1
             complete("context deadline exceeded")

@@ -63,7 +63,9 @@ final class ReadinessHandler {
             for (check, problem) in results { record(Probe(endpoint: probe.endpoint, check: check), hasPassed: problem == nil) }
             finish(results, isVerbose: query.isVerbose, on: exchange)
         }
-        if included.contains(.linearizableRead) { health.confirmQuorum(on: exchange, respond) } else { respond(nil) }
+        // A member with a fault fails this check anyway, and its read would often wait for the whole timeout.
+        guard included.contains(.linearizableRead), health.problem(with: .linearizableRead) == nil else { return respond(nil) }
+        health.confirmQuorum(on: exchange, respond)
     }
 
     private func record(_ probe: Probe, hasPassed: Bool) {

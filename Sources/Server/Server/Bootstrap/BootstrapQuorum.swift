@@ -17,6 +17,22 @@ struct BootstrapQuorum: Sendable {
     let log: @Sendable (String) -> Void
     /// The other members that have said that they wait.
     private let waiting = NIOLockedValueBox(Set<UInt64>())
+    /// The outcome of the latest query of each other member.
+    private let answers = NIOLockedValueBox([UInt64: Answer]())
+
+    private enum Answer {
+        case cluster(RunningCluster, url: String)
+        /// The error at each URL.
+        case failed(String, at: ContinuousClock.Instant)
+
+        /// Whether the member has responded, or has had its chance since then.
+        func isSettled(since time: ContinuousClock.Instant) -> Bool {
+            if case .failed(_, let failure) = self { failure >= time } else { true }
+        }
+    }
+
+    /// The time for which a quorum waits for the answers of the remaining members, which may forbid bootstrapping.
+    private static let grace = Duration.seconds(1)
 
     /// The number of other members that must have responded.
     var requiredResponses: Int { bootstrap.members.count / 2 }
@@ -27,16 +43,48 @@ struct BootstrapQuorum: Sendable {
     ///
     /// - Throws: `StartupError` when a response forbids bootstrapping; `CancellationError`.
     func waitForQuorum() throws {
-        var round = 0
-        while try !hasQuorum(client.wait { await queryOtherMembers() }, logsStatus: round % 100 == 0) {
-            round += 1
-            // Poll fast at first, because members usually start together and clients are waiting; then back off.
-            try client.pause(milliseconds: round < 100 ? 20 : 250)
+        // Each member is polled alone, so that one whose packets are dropped does not delay the queries of the others.
+        let polls = others.map { member in Task { try await poll(member) } }
+        defer { for task in polls { task.cancel() } }
+        let start = ContinuousClock.now
+        var nextReport = start + Self.grace
+        var quorumSince: ContinuousClock.Instant?
+        while true {
+            try client.pause(milliseconds: 20)
+            let (latest, now) = (answers.withLockedValue { $0 }, ContinuousClock.now)
+            let (responses, silent) = classify(latest)
+            let logsStatus = now >= nextReport
+            if logsStatus { nextReport = now + min(now - start, .seconds(20)) }
+            quorumSince = try hasQuorum(responses, silent: silent, logsStatus: logsStatus) ? quorumSince ?? now : nil
+            guard let since = quorumSince else { continue }
+            if now >= since + Self.grace || others.allSatisfy({ latest[$0.id]?.isSettled(since: since) == true }) { return }
         }
     }
 
+    private func classify(_ latest: [UInt64: Answer]) -> (responses: [(url: String, cluster: RunningCluster)], silent: [String]) {
+        let waiting = waiting.withLockedValue { $0 }
+        var responses: [(url: String, cluster: RunningCluster)] = []
+        var silent: [String] = []
+        for member in others {
+            if case .cluster(let cluster, let url)? = latest[member.id] {
+                responses.append((url, cluster))
+            } else if waiting.contains(member.id), let url = member.peerURLs.first {
+                responses.append((url, RunningCluster(clusterID: bootstrap.clusterID, members: [])))
+            } else if case .failed(let errors, _)? = latest[member.id] {
+                silent.append("\(member.name) (\(errors))")
+            } else {
+                silent.append("\(member.name) (\(member.peerURLs.joined(separator: ",")): the first request is under way)")
+            }
+        }
+        return (responses, silent)
+    }
+
     /// Validates the responses and returns whether they form a quorum.
-    func hasQuorum(_ responses: [(url: String, cluster: RunningCluster)], logsStatus: Bool) throws(StartupError) -> Bool {
+    ///
+    /// - Parameter silent: The members without a response, each with the reason.
+    func hasQuorum(
+        _ responses: [(url: String, cluster: RunningCluster)], silent: [String] = [], logsStatus: Bool
+    ) throws(StartupError) -> Bool {
         var matching = 0
         for (url, cluster) in responses {
             guard cluster.clusterID == bootstrap.clusterID else {
@@ -60,7 +108,12 @@ struct BootstrapQuorum: Sendable {
             matching += 1
         }
         if logsStatus, matching < requiredResponses {
-            log("waiting for a majority of the \(bootstrap.members.count) members of the new cluster")
+            let reasons =
+                "; no answer from \(silent.joined(separator: ", ")). Start them; if they run, check their --listen-peer-urls, "
+                + "the firewall and the peer certificates"
+            log(
+                "waiting for a majority of the \(bootstrap.members.count) members of the new cluster\(silent.isEmpty ? "" : reasons)"
+            )
         }
         return matching >= requiredResponses
     }
@@ -79,22 +132,30 @@ struct BootstrapQuorum: Sendable {
         }
     }
 
-    /// The responses of the members that reply within one second.
-    private func queryOtherMembers() async -> [(url: String, cluster: RunningCluster)] {
-        await PeerClient.responses(of: others) { await query(of: $0) }.sorted { $0.url < $1.url }
+    /// Runs until its task is cancelled.
+    private func poll(_ member: BootstrapCluster.Member) async throws {
+        let start = ContinuousClock.now
+        while true {
+            let answer = await query(member)
+            answers.withLockedValue { $0[member.id] = answer }
+            // Poll fast at first, because members usually start together and clients are waiting; then back off.
+            try await Task.sleep(for: .milliseconds(ContinuousClock.now < start + .seconds(2) ? 20 : 250))
+        }
     }
 
-    private func query(of member: BootstrapCluster.Member) async -> (url: String, cluster: RunningCluster)? {
+    private func query(_ member: BootstrapCluster.Member) async -> Answer {
+        var errors: [String] = []
         for url in member.peerURLs {
-            guard var cluster = try? await client.cluster(at: url, seconds: 1) else { continue }
             do {
-                cluster.isImported = try await client.importVote(at: url, seconds: 1) != nil
-                if !cluster.isBootstrapped { _ = try await client.get(waitingPath(of: bootstrap.localID), at: url, 1) }
-            } catch { continue }
-            return (url, cluster)
+                var cluster = try await client.cluster(at: url)
+                cluster.isImported = try await client.importVote(at: url) != nil
+                if !cluster.isBootstrapped { _ = try await client.get(waitingPath(of: bootstrap.localID), at: url) }
+                return .cluster(cluster, url: url)
+            } catch {
+                errors.append("\(url): \(error)")
+            }
         }
-        guard waiting.withLockedValue({ $0.contains(member.id) }), let url = member.peerURLs.first else { return nil }
-        return (url, RunningCluster(clusterID: bootstrap.clusterID, members: []))
+        return .failed(errors.joined(separator: "; "), at: .now)
     }
 
     private func waitingPath(of member: UInt64) -> String {

@@ -50,7 +50,7 @@ final class HandshakeProbe {
         let program = MemberProgram(release: BuildVersion.etclite, etcdVersion: BuildVersion.etcdCompatibility)
         let identity = PeerIdentity(cluster: ClusterID(own.cluster), member: MemberID(own.member), program: program)
         links = try client.loop.submit { [state] () -> NIOLoopBound<PeerLinks> in
-            var limits = PeerLimits()
+            var limits = PeerLimits(electionMilliseconds: client.electionMilliseconds)
             (limits.localAddress, limits.logIntervalSeconds) = (client.localAddress, 0)
             let reason = "it is importing etcd's data"
             let handlers = PeerHandlers(

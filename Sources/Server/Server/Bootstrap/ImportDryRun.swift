@@ -87,7 +87,7 @@ struct ImportDryRun {
         guard vote.memberIDs.count > 1, !configuration.forceNewCluster, let peerTLS else { return }
         let client = PeerClient(
             loop: MultiThreadedEventLoopGroup.singleton.next(), tls: peerTLS,
-            localAddress: configuration.peerLimits.localAddress)
+            localAddress: configuration.peerLimits.localAddress, electionMilliseconds: configuration.electionMilliseconds)
         // The transport does not dial its own ID.
         let stranger = ImportVote(cluster: vote.cluster, member: ~vote.member, log: vote.log, memberIDs: [])
         let probe = try HandshakeProbe(as: stranger, client: client) { _ in }
@@ -97,7 +97,7 @@ struct ImportDryRun {
         func isPending(_ peer: ImportVote.Peer) -> Bool {
             !probe.findings.reached.contains(peer.id) && probe.findings.failures(of: peer.id).count < peer.peerURLs.count
         }
-        let deadline = ContinuousClock.now + .seconds(20)
+        let deadline = ContinuousClock.now + .seconds(4 * configuration.peerLimits.handshakeTimeoutSeconds)
         while peers.contains(where: isPending), ContinuousClock.now < deadline { usleep(10_000) }
 
         let findings = probe.findings

@@ -213,8 +213,8 @@ struct ImportElection {
         let clusters = try client.wait { [client] in
             await PeerClient.responses(of: urls) { url -> RunningCluster? in
                 // A member that still runs etcd lists client URLs for everybody.
-                guard try await client.importVote(at: url, seconds: 1) != nil else { return nil }
-                return try await client.cluster(at: url, seconds: 1)
+                guard try await client.importVote(at: url) != nil else { return nil }
+                return try await client.cluster(at: url)
             }
         }
         // An imported member has no client URLs until it runs. One that has run has lost its votes and entries.
@@ -313,15 +313,15 @@ extension ServerConfiguration {
 
 extension PeerClient {
     /// The vote of the member at a peer URL; nil if it was not imported from etcd.
-    func importVote(at url: String, seconds: Int) async throws -> ImportVote? {
-        let response = try await get(ImportVote.path, at: url, seconds)
+    func importVote(at url: String) async throws -> ImportVote? {
+        let response = try await get(ImportVote.path, at: url)
         return response.status == 200 ? try? CheckedJSON.decode(ImportVote.self, from: response.body) : nil
     }
 
     /// One vote of each other member of the same cluster that responds.
     fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> [ImportVote] {
         var seen = Set([own.member])
-        return await Self.responses(of: urls) { try await importVote(at: $0, seconds: 1) }.filter {
+        return await Self.responses(of: urls) { try await importVote(at: $0) }.filter {
             $0.cluster == own.cluster && seen.insert($0.member).inserted
         }
     }

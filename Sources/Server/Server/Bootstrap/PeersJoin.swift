@@ -137,7 +137,7 @@ struct PeersJoin: Sendable {
         let response = try await client.send(
             HTTPClientRequest(
                 method: "POST", url: HTTPURL(parsing: clientURL).with(target: "/v2/members"), headers: headers, body: Array(body),
-                deadlines: PeerClient.deadlines(10)))
+                deadlines: PeerClient.deadlines(7 + client.timeoutSeconds)))
         if response.status == 201 { return "" }
         struct MemberAddErrorBody: Decodable { let message: String }
         let message = try? CheckedJSON.decode(MemberAddErrorBody.self, from: response.body).message

@@ -51,6 +51,8 @@ struct PeerClient: Sendable {
     var tls = TLSPolicy.system
     /// See `PeerLimits.localAddress`.
     var localAddress: SocketAddress?
+    /// `--election-timeout`, the operator's measure of the distance between members.
+    var electionMilliseconds = 1000
     /// Whether the process is shutting down. Polled before and during each request.
     var isCancelled: @Sendable () -> Bool = { false }
 
@@ -58,8 +60,12 @@ struct PeerClient: Sendable {
         let description: String
     }
 
+    /// The least time that a request to another member is given. With TLS it takes up to four round trips, and an election timeout
+    /// is at least five; the rest is for name lookups and a lost packet.
+    var timeoutSeconds: Int { 1 + (2 * max(electionMilliseconds, 1000) + 999) / 1000 }
+
     /// - Parameter url: A peer URL.
-    func cluster(at url: String, seconds: Int) async throws -> RunningCluster {
+    func cluster(at url: String, seconds: Int = 0) async throws -> RunningCluster {
         let response = try await get("/members", at: url, seconds)
         guard response.status == 200, let id = response.headers["X-Etcd-Cluster-Id"].flatMap({ UInt64($0, radix: 16) }) else {
             throw ResponseError(description: "status \(response.status)")
@@ -70,14 +76,16 @@ struct PeerClient: Sendable {
     }
 
     /// Nil if the request fails. The handshake then finds a format that is too new.
-    func format(at url: String, seconds: Int) async -> Int? {
+    func format(at url: String, seconds: Int = 0) async -> Int? {
         guard let response = try? await get(PeerHandler.formatPath, at: url, seconds), response.status == 200 else { return nil }
         return Int(String(decoding: response.body, as: UTF8.self))
     }
 
-    func get(_ target: String, at url: String, _ seconds: Int) async throws -> HTTPClientResponse {
-        try await send(
-            HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), deadlines: Self.deadlines(seconds)))
+    /// - Parameter seconds: Raises the timeout above `timeoutSeconds`, for a request whose failure is costly.
+    func get(_ target: String, at url: String, _ seconds: Int = 0) async throws -> HTTPClientResponse {
+        let deadlines = Self.deadlines(max(seconds, timeoutSeconds))
+        return try await send(
+            HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), deadlines: deadlines))
     }
 
     var http: HTTPClient { HTTPClient(eventLoop: loop, tls: tls, localAddress: localAddress) }

@@ -106,10 +106,11 @@ enum OptionTable {
         Option("socket-reuse-address", .boolean, "false", "Set SO_REUSEADDR on listeners; etclite always does."),
         Option(
             "raft-read-timeout", .duration, "15s",
-            "Time without data from a peer after which the connection is closed; at least 15s."),
+            "Time without data from a peer after which the connection is closed; at least 15s and two election timeouts."),
         Option(
             "raft-write-timeout", .duration, "3s",
-            "Time for which a peer may acknowledge no data before the connection is closed; at least 3s."),
+            "Time for which a peer may acknowledge no data before the connection is closed; at least 3s and one election timeout."
+        ),
         Option(
             "etcd-version", .text, BuildVersion.etcdCompatibility,
             "etcd version to report to clients; some clients select features by it."),

@@ -93,6 +93,7 @@ extension ServerConfiguration {
         api.serverVersion = etcdVersion
         api.featureGates = FeatureGates.states(settings)
         api.requestTimeoutMilliseconds = requestTimeoutMilliseconds
+        api.probeTimeoutMilliseconds = max(api.probeTimeoutMilliseconds, electionMilliseconds)
         api.bcryptCost = Failpoint.limit("ETCLITE_BCRYPT_COST", otherwise: settings.count("bcrypt-cost"))
         api.v3.serverVersion = etcdVersion
         api.v3.compactionRetention = compactionRetention
@@ -134,7 +135,7 @@ extension ServerConfiguration {
 
     /// As in etcd, the timeouts can only be raised.
     var peerLimits: PeerLimits {
-        var limits = PeerLimits()
+        var limits = PeerLimits(electionMilliseconds: electionMilliseconds)
         limits.isPortEncrypted = listenPeerURLs.contains(where: \.scheme.isEncrypted)
         limits.idleTimeoutSeconds = max(limits.idleTimeoutSeconds, Int(settings.duration("raft-read-timeout") / 1_000_000_000))
         limits.tcpUserTimeoutMilliseconds = max(

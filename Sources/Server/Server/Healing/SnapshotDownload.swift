@@ -54,7 +54,7 @@ final class SnapshotDownload: Sendable {
     private func makeRequest(_ identity: Identity) throws -> HTTPClientRequest {
         var request = HTTPClientRequest(
             method: "GET", url: try HTTPURL(parsing: url).with(target: HealingSnapshotEndpoint.path),
-            deadlines: HTTPClientDeadlines(connect: .seconds(Self.probeSeconds)))
+            deadlines: HTTPClientDeadlines(connect: .seconds(client.timeoutSeconds)))
         request.headers.append(
             HealingSnapshotEndpoint.callerField, HealingSnapshotEndpoint.caller(identity.cluster.value, identity.member.value))
         return request
@@ -90,7 +90,7 @@ final class SnapshotDownload: Sendable {
             try await Task.sleep(for: .seconds(Self.probeSeconds))
             let now = bytesReceived.load(ordering: .relaxed)
             (before, silentSeconds) = (now, now == before ? silentSeconds + Self.probeSeconds : 0)
-            if silentSeconds > 0 { _ = try await client.get("/version", at: url, Self.probeSeconds) }
+            if silentSeconds > 0 { _ = try await client.get("/version", at: url) }
         }
         throw StorageError.failed("it has sent nothing for \(silentSeconds) s")
     }

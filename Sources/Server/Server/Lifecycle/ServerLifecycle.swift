@@ -152,7 +152,10 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 
     private var peerClient: PeerClient {
-        PeerClient(loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerLimits.localAddress) {
+        PeerClient(
+            loop: loop, tls: certificates?.peers ?? .system, localAddress: configuration.peerLimits.localAddress,
+            electionMilliseconds: configuration.electionMilliseconds
+        ) {
             Signals.isShutdownPending
         }
     }
@@ -176,8 +179,9 @@ final class ServerLifecycle: @unchecked Sendable {
         limit -= min(limit, UInt64(loopCount * ClientLoops.descriptorsPerLoop))
         let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
         if !configuration.isProxy, !configuration.listenPeerURLs.isEmpty {
-            let limits = limits(maxConnections: descriptors.peers)
-            let listener = try loop.submit { [loop, memory = configuration.memory] in
+            var limits = limits(maxConnections: descriptors.peers)
+            limits.handshakeTimeoutSeconds = max(limits.handshakeTimeoutSeconds, configuration.peerLimits.handshakeTimeoutSeconds)
+            let listener = try loop.submit { [loop, limits, memory = configuration.memory] in
                 let listener = Listener(
                     responder: self.peerGate, limits: limits, loop: loop, budget: MemoryBudget(maxBytes: memory.peerBytes))
                 listener.logRejectedHandshakes(endpoint: "peer")
