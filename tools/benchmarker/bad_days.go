@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// Leaves two of the release step's 40 minutes for building the clients.
-const badDaysLimit = 38 * time.Minute
+// Leaves two of the release step's 50 minutes for building the clients.
+const badDaysLimit = 48 * time.Minute
 
 // compareBadDays is the program behind tools/bad-days.
 func compareBadDays(arguments []string) {
 	flags := flag.NewFlagSet("tools/bad-days", flag.ExitOnError)
-	flags.StringVar(binDirectory, "bin", "", "the `directory` of etclite (default: a new release build)")
-	flags.StringVar(etcdFile, "etcd", "", "the `file` of an etcd 3.5 that has /readyz (default: that of Debian 13)")
+	flags.StringVar(binDirectory, "bin", "", "the `directory` of etclite and etclitectl (default: a new release build)")
+	flags.StringVar(etcdFile, "etcd", "", "the `file` of an etcd 3.5 that has /readyz, with etcdctl beside it (default: that of Debian 13)")
 	flags.StringVar(only, "only", "", "a regular `expression` for the rows to run, such as 'stall.*follower'")
 	flags.IntVar(rounds, "rounds", 4, "the rounds that a side must lose to be blamed")
 	flags.StringVar(resultsDirectory, "results", "", "the `directory` for the logs of lost rows (default: .build/bad-days)")
@@ -31,9 +31,10 @@ func compareBadDays(arguments []string) {
 	flags.StringVar(frameFile, "frame", "", "the `file` with the text around the results (default: docs/bad-days.md)")
 	parallel := flags.Int("parallel", 5, "the `rows` that run at once, each with two clusters")
 	keepsLogs := flags.Bool("keep-logs", false, "keep the logs of all rows")
+	merges := flags.Bool("merge", false, "keep the results of --frame, and of bad-days.csv beside it, for the rows that do not run")
 	isControl := flags.Bool("control", false, "compare etcd with itself, and fail if either side is blamed")
 	must(0, flags.Parse(arguments))
-	check(flags.NArg() == 0 && *rounds > 0 && *parallel > 0, "invalid arguments; see --help")
+	check(flags.NArg() == 0 && *rounds > 0 && *parallel > 0 && !(*merges && *isControl), "invalid arguments; see --help")
 	if *outputDirectory == "" {
 		outputDirectory = resultsDirectory
 	}
@@ -57,8 +58,13 @@ func compareBadDays(arguments []string) {
 		title, etcdVersion(), len(outcomes), len(badDays), runtime.NumCPU(), *rounds, *parallel)
 	log.Printf("%s\nFigures are %s / etcd, and waits are seconds.", heading, server)
 	took := seconds(func() { runBadDays(outcomes, server, *parallel) })
-	fillFrame("tools/bad-days", badDaysMarkdown(heading, outcomes))
-	writeFile(filepath.Join(*outputDirectory, "bad-days.csv"), badDaysCSV(outcomes))
+	results := newPage(heading, outcomes)
+	if *merges {
+		_, published, _ := splitFrame("tools/bad-days")
+		results = parsePage(published, readFile(filepath.Join(filepath.Dir(*frameFile), "bad-days.csv"))).merge(results)
+	}
+	fillFrame("tools/bad-days", results.markdown())
+	writeFile(filepath.Join(*outputDirectory, "bad-days.csv"), results.csvText())
 
 	log.Printf("\nfinished after %.0f min; the page is %s", took/60, reportFile())
 	failed := 0

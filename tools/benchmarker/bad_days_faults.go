@@ -51,10 +51,14 @@ var fullDisk = fault{"full", func(h *host, all []*host) {
 		}
 		// The clients' small values could fit into space that the member has already allocated.
 		if h == all[0] && time.Since(start) < 10*time.Second {
-			go all[1].post("kv/put", map[string][]byte{"key": []byte("ballast"), "value": randomValue(rand.Int(), largeBytes)}, nil)
+			go all[1].putBallast(largeBytes)
 		}
 	}
 }}
+
+func (h *host) putBallast(bytes int) {
+	h.post("kv/put", map[string][]byte{"key": []byte("ballast"), "value": randomValue(rand.Int(), bytes)}, nil)
+}
 
 // The members of "all" run at unrelated moments, as they would on separate machines.
 var starvation = fault{"starve", func(h *host, _ []*host) {
@@ -77,3 +81,52 @@ func termination(name string, signal syscall.Signal) fault {
 		time.Sleep(10 * time.Second)
 	}}
 }
+
+// powerCut ends the host's connections without a packet. After its return, it answers their packets with a reset.
+func powerCut(length float64) fault {
+	return fault{fmt.Sprintf("power-cut-%vs", length), func(h *host, _ []*host) {
+		h.power.Lock()
+		defer h.power.Unlock()
+		h.unplug()
+		h.signal(syscall.SIGKILL)
+		time.Sleep(fromSeconds(length))
+		h.plugIn()
+	}}
+}
+
+// partition separates the host from the other members, but not from the clients.
+func partition(length float64) fault {
+	return fault{fmt.Sprintf("partition-%vs", length), func(h *host, all []*host) {
+		for _, other := range all {
+			if other != h {
+				defer h.filter("ip saddr " + other.ip + " drop")()
+				defer other.filter("ip saddr " + h.ip + " drop")()
+			}
+		}
+		time.Sleep(fromSeconds(length))
+	}}
+}
+
+var closedPort = fault{"closed-port", func(h *host, _ []*host) {
+	defer h.filter("tcp dport " + peerPort + " reject with tcp reset")()
+	time.Sleep(lastingFault)
+}}
+
+// slowLink also writes large values through the host. The clients' small ones would not load the link.
+func slowLink(megabits int) fault {
+	return fault{fmt.Sprintf("slow-link-%dmbit", megabits), func(h *host, _ []*host) {
+		defer h.limitUplink(fmt.Sprint(megabits, "mbit"))()
+		for start := time.Now(); time.Since(start) < lastingFault; time.Sleep(6 * time.Second) {
+			go h.putBallast(1_000_000)
+		}
+	}}
+}
+
+// A name server that is down harms only new connections, so the outage begins with a gap in the network.
+var dnsOutage = fault{"dns-outage", func(h *host, all []*host) {
+	const gap = 5
+	isNameServerDown.Store(true)
+	defer isNameServerDown.Store(false)
+	partition(gap).inflict(h, all)
+	time.Sleep(lastingFault - gap*time.Second)
+}}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -23,36 +24,69 @@ const probePath, probePeriod, probeTimeout, probeFailures = "/readyz?exclude=dat
 
 var prober = http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// A host is a member with its own volume, and a supervisor that restarts it. etcd's answer to a full disk is to exit.
+// The password of root, in the rows that have one.
+const password = "secret"
+
+// A host is a member with its own volume and network, and a supervisor that restarts it. etcd's answer to a full disk is to exit.
 type host struct {
-	name, volume, address, metricsAddress string
+	name, volume, ip, address string
 	// The index in the order of `arrange`.
 	position        int
 	syncs           syncGate
 	process         atomic.Pointer[os.Process]
 	isDown, isReady atomic.Bool
+	// Locked while the host has no power.
+	power         sync.Mutex
+	needsPassword bool
 }
 
-// startHosts returns a ready cluster of three. Its flags set only names and addresses.
-func startHosts(willFill bool) (hosts []*host) {
+// startHosts returns a ready cluster of three. Its flags set only names and addresses, and cheap hashes for passwords.
+func (d badDay) startHosts() (hosts []*host) {
 	const count = 3
-	addresses, peers := freeAddresses(3*count), []string{}
+	startNetwork()
+	usesNames := d.fault.name == dnsOutage.name
+	var peers []string
 	for i := 0; i < count; i++ {
-		peers = append(peers, fmt.Sprintf("m%d=http://%s", i, addresses[i]))
-	}
-	for i := range peers {
-		name, peerURL, _ := strings.Cut(peers[i], "=")
-		h := &host{name: name, volume: scratch(name), address: addresses[count+i], metricsAddress: addresses[2*count+i]}
-		h.mountVolume(willFill)
-		go h.supervise("--name", name, "--data-dir", h.volume+"/data", "--initial-cluster", strings.Join(peers, ","),
-			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--listen-metrics-urls", "http://"+h.metricsAddress,
-			"--listen-client-urls", "http://"+h.address, "--advertise-client-urls", "http://"+h.address)
+		h := &host{name: fmt.Sprint("m", i), ip: fmt.Sprint("10.0.0.", i+1)}
+		h.volume = scratch(h.name)
+		h.address = h.ip + ":" + clientPort
+		h.mountVolume(d.fault.name == fullDisk.name)
+		h.plugIn()
+		peerHost := h.ip
+		if usesNames {
+			peerHost = h.name + domain
+		}
+		peers = append(peers, fmt.Sprintf("%s=http://%s:%s", h.name, peerHost, peerPort))
 		hosts = append(hosts, h)
+	}
+	if usesNames {
+		startNameServer(hosts)
+	}
+	for i, h := range hosts {
+		_, peerURL, _ := strings.Cut(peers[i], "=")
+		go h.supervise("--name", h.name, "--data-dir", h.volume+"/data", "--initial-cluster", strings.Join(peers, ","),
+			"--listen-peer-urls", "http://"+h.ip+":"+peerPort, "--initial-advertise-peer-urls", peerURL,
+			"--listen-metrics-urls", "http://"+h.ip+":"+metricsPort, "--bcrypt-cost", "4",
+			"--listen-client-urls", "http://"+h.address, "--advertise-client-urls", "http://"+h.address)
 	}
 	for _, h := range hosts {
 		awaitSetup(h.name+" is not ready", h.probe)
 	}
+	if d.users == commandsWithPasswords {
+		enableAuthentication(hosts)
+	}
 	return hosts
+}
+
+func enableAuthentication(hosts []*host) {
+	must(0, hosts[0].post("auth/user/add", map[string]string{"name": "root", "password": password}, nil))
+	must(0, hosts[0].post("auth/role/add", map[string]string{"name": "root"}, nil))
+	must(0, hosts[0].post("auth/user/grant", map[string]string{"user": "root", "role": "root"}, nil))
+	must(0, hosts[0].post("auth/enable", struct{}{}, nil))
+	for _, h := range hosts {
+		h.needsPassword = true
+		awaitSetup(h.name+" accepts no password", func() bool { return h.post("maintenance/status", struct{}{}, nil) == nil })
+	}
 }
 
 // mountVolume keeps the data in memory, so that clusters do not share a disk. The mounts end with the job's namespace.
@@ -81,10 +115,13 @@ func (h *host) supervise(flags ...string) {
 	h.syncs.install()
 	messages := must(os.Create(scratch(h.name + ".log")))
 	for ; !h.isDown.Load(); time.Sleep(restartDelay) {
-		command := exec.Command(program(current.Server), flags...)
+		command := exec.Command("nsenter", append(h.inside(program(current.Server)), flags...)...)
+		command.Env = append(os.Environ(), "NO_PROXY=*")
 		command.Stdout, command.Stderr, command.SysProcAttr = messages, messages, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		h.power.Lock()
 		must(0, command.Start())
 		h.process.Store(command.Process)
+		h.power.Unlock()
 		log.Printf("%s has exited: %v", h.name, command.Wait())
 		h.isReady.Store(false)
 	}
@@ -106,7 +143,22 @@ func (h *host) pause(length time.Duration) {
 }
 
 func (h *host) post(path string, request, result any) error {
-	response, err := prober.Post("http://"+h.address+"/v3/"+path, "application/json", bytes.NewReader(must(json.Marshal(request))))
+	var login struct{ Token string }
+	if h.needsPassword {
+		if err := h.postWithToken("", "auth/authenticate", map[string]string{"name": "root", "password": password}, &login); err != nil {
+			return err
+		}
+	}
+	return h.postWithToken(login.Token, path, request, result)
+}
+
+func (h *host) postWithToken(token, path string, request, result any) error {
+	message := must(http.NewRequest("POST", "http://"+h.address+"/v3/"+path, bytes.NewReader(must(json.Marshal(request)))))
+	message.Header.Set("Content-Type", "application/json")
+	if token != "" {
+		message.Header.Set("Authorization", token)
+	}
+	response, err := prober.Do(message)
 	if err != nil {
 		return err
 	}
@@ -140,7 +192,7 @@ func leadership(hosts []*host) (term int, leader *host) {
 }
 
 func (h *host) probe() bool {
-	response, err := prober.Get("http://" + h.metricsAddress + probePath)
+	response, err := prober.Get("http://" + h.ip + ":" + metricsPort + probePath)
 	return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 }
 
@@ -164,7 +216,6 @@ func startService(hosts []*host) string {
 		h.isReady.Store(!h.isDown.Load())
 		go h.trackReadiness()
 	}
-	// Not on `serverHost`, where it could get the port of a member that is down.
 	listener, turn := must(net.Listen("tcp", "127.0.0.1:0")), -1
 	route := func(client net.Conn) {
 		for range hosts {

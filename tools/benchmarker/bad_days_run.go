@@ -15,6 +15,8 @@ import (
 const (
 	// Between two puts, and between two reads. A client does not wait for answers, so a server that fails fast gets no more requests.
 	requestInterval = 500 * time.Millisecond
+	// The same for a command, each of which is a process.
+	commandInterval = 2 * time.Second
 	// Longer than the servers' own timeout, so that the client sees their errors.
 	requestDeadline = 10 * time.Second
 	// That of kube-apiserver's own lease.
@@ -25,13 +27,31 @@ const (
 // gRPC can wait 20 s before it reconnects, and a member that never returns must be clearly worse than that.
 const minAftermath, maxAftermath = leaseTTL, 45 * time.Second
 
-var badDayClients = []struct{ name, program, endpoints string }{
-	{"go-one", "client clientv3", "first"},
-	{"go-other", "client clientv3", "second"},
-	{"go-all", "client clientv3", "all"},
-	{"go-service", "client clientv3", "service"},
-	{"c-core", "c_core.py", "all"},
-	{"json", "client json", "all"},
+type badDayClient struct {
+	name, program, endpoints string
+	interval                 time.Duration
+}
+
+func (d badDay) clients() []badDayClient {
+	if d.users != libraries {
+		return []badDayClient{{"ctl-one", "client ctl", "first", commandInterval}, {"ctl-all", "client ctl", "all", commandInterval}}
+	}
+	return []badDayClient{
+		{"go-one", "client clientv3", "first", requestInterval},
+		{"go-other", "client clientv3", "second", requestInterval},
+		{"go-all", "client clientv3", "all", requestInterval},
+		{"go-service", "client clientv3", "service", requestInterval},
+		{"c-core", "c_core.py", "all", requestInterval},
+		{"json", "client json", "all", requestInterval},
+	}
+}
+
+// ctlProgram returns the command-line client that belongs to the server of this job.
+func ctlProgram() string {
+	if current.Server == "etcd" {
+		return filepath.Join(filepath.Dir(*etcdFile), "etcdctl")
+	}
+	return program("etclitectl")
 }
 
 // arrange puts the member that the fault hits first, and a follower last.
@@ -53,8 +73,7 @@ func (t target) arrange(hosts []*host, leader *host) {
 // measure runs the row against the server of this process's job.
 func (d badDay) measure() figures {
 	log.SetFlags(log.Lmicroseconds | log.LUTC)
-	output("ip", "link", "set", "lo", "up")
-	hosts := startHosts(d.fault.name == fullDisk.name)
+	hosts := d.startHosts()
 	firstTerm, leader := leadership(hosts)
 	check(leader != nil, "before the fault: no member leads")
 	d.target.arrange(hosts, leader)
@@ -66,7 +85,7 @@ func (d badDay) measure() figures {
 	if !d.target.isAll {
 		victims = 1
 	}
-	startBadDayClients(hosts)
+	d.startClients(hosts)
 	// Long enough for the others to miss a member that is down.
 	time.Sleep(2 * time.Second)
 	term, _ := leadership(hosts)
@@ -80,7 +99,7 @@ func (d badDay) measure() figures {
 	log.Print("the fault is over")
 	over := time.Now()
 	time.Sleep(minAftermath)
-	for _, c := range badDayClients {
+	for _, c := range d.clients() {
 		for time.Since(over) < maxAftermath && !readClientLog(c.name, time.Now()).isServedSince(over) {
 			time.Sleep(time.Second)
 		}
@@ -89,7 +108,7 @@ func (d badDay) measure() figures {
 
 	term, _ = leadership(hosts)
 	measured := figures{electionsMeasure.name: float64(term - firstTerm)}
-	for _, c := range badDayClients {
+	for _, c := range d.clients() {
 		for name, value := range readClientLog(c.name, end).figures(start, end) {
 			measured[c.name+" "+name] = value
 		}
@@ -97,19 +116,22 @@ func (d badDay) measure() figures {
 	return measured
 }
 
-// startBadDayClients returns once each client has been served in every way.
-func startBadDayClients(hosts []*host) {
+// startClients returns once each client has been served in every way.
+func (d badDay) startClients(hosts []*host) {
 	endpoints := map[string]string{"first": hosts[0].address, "second": hosts[1].address, "service": startService(hosts),
 		"all": hosts[0].address + "," + hosts[1].address + "," + hosts[2].address}
-	for _, c := range badDayClients {
+	for _, c := range d.clients() {
 		words := strings.Fields(fmt.Sprintln(c.program, c.name, endpoints[c.endpoints],
-			requestInterval.Seconds(), requestDeadline.Seconds(), leaseTTL.Seconds()))
+			c.interval.Seconds(), requestDeadline.Seconds(), leaseTTL.Seconds()))
 		command := exec.Command(filepath.Join(filepath.Dir(must(os.Executable())), words[0]), words[1:]...)
 		// Also keeps the settings of a proxy from the clients.
-		command.Env = []string{"GOMAXPROCS=1"}
+		command.Env = []string{"GOMAXPROCS=1", "CTL=" + ctlProgram()}
+		if d.users == commandsWithPasswords {
+			command.Env = append(command.Env, "ETCDCTL_USER=root:"+password)
+		}
 		launchWithLog(c.name, command, must(os.Create(scratch(c.name+".log"))))
 	}
-	for _, c := range badDayClients {
+	for _, c := range d.clients() {
 		awaitSetup(c.name+" is not served", func() bool {
 			l := readClientLog(c.name, time.Now())
 			return l.isServedSince(time.Time{}) && l["renewed"] != nil

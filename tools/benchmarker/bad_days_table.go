@@ -4,6 +4,7 @@ package main
 type badDay struct {
 	fault    fault
 	target   target
+	users    users
 	accepted []acceptedLoss
 }
 
@@ -14,6 +15,16 @@ type acceptedLoss struct {
 	// What we gain for it, as a sentence for the page.
 	buys string
 }
+
+// The users of a cluster are the programs that are its clients.
+type users string
+
+const (
+	libraries users = ""
+	// etclitectl for etclite, and etcdctl for etcd.
+	commands              users = ".ctl"
+	commandsWithPasswords users = ".ctl-passwords"
+)
 
 type target struct {
 	name                           string
@@ -29,9 +40,16 @@ var (
 	onAllOneDown      = target{name: "all-one-down", isLeader: true, isAll: true, hasMemberDown: true}
 )
 
-func day(f fault, t target, accepted ...acceptedLoss) badDay { return badDay{f, t, accepted} }
+func day(f fault, t target, accepted ...acceptedLoss) badDay {
+	return badDay{f, t, libraries, accepted}
+}
 
-func (d badDay) name() string { return d.fault.name + "." + d.target.name }
+func (d badDay) with(u users) badDay {
+	d.users = u
+	return d
+}
+
+func (d badDay) name() string { return d.fault.name + "." + d.target.name + string(d.users) }
 
 // The times are seconds. They lie on both sides of the election timeout of 1 s, and of the request timeout of 7 s.
 var badDays = []badDay{
@@ -82,4 +100,18 @@ var badDays = []badDay{
 	day(restart, onFollowerOneDown),
 	day(crash, onLeader),
 	day(crash, onAllOneDown),
+
+	day(powerCut(10), onLeader),
+	day(partition(20), onLeader),
+	day(partition(20), onFollower),
+	day(closedPort, onLeader),
+	day(closedPort, onFollower),
+	// A leader sends each value twice, so both links are two thirds full.
+	day(slowLink(4), onLeader),
+	day(slowLink(2), onFollower),
+	day(dnsOutage, onAll),
+
+	day(powerCut(5), onFollower).with(commands),
+	day(pause(10), onFollower).with(commands),
+	day(restart, onFollower).with(commandsWithPasswords),
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +58,8 @@ func TestReportShowsTheLossOfOneClientAndARowWithoutRuns(t *testing.T) {
 	outcomes := []*outcome{{badDay: day(crash, onLeader)}, {badDay: day(crash, onFollower)}}
 	outcomes[0].addRound(figures{"json errors": 20}, nil, 2)
 	outcomes[0].addRound(figures{"json errors": 40}, nil, 2)
-	report := badDaysMarkdown("", outcomes) + badDaysCSV(outcomes)
+	results := newPage("", outcomes)
+	report := results.markdown() + results.csvText()
 	for _, expected := range []string{
 		"| crash.leader | WORSE | 0–30 / 0 |",
 		"| crash.follower | undecided | – / – |",
@@ -66,6 +68,29 @@ func TestReportShowsTheLossOfOneClientAndARowWithoutRuns(t *testing.T) {
 	} {
 		if !strings.Contains(report, expected) {
 			t.Errorf("%s is not in:\n%s", expected, report)
+		}
+	}
+}
+
+func TestMergeReplacesOnlyTheRowsOfTheLaterRun(t *testing.T) {
+	run := func(d badDay, errors float64, failures ...string) *outcome {
+		o := &outcome{badDay: d, failures: failures}
+		o.addRound(figures{d.clients()[0].name + " errors": errors}, nil, 1)
+		return o
+	}
+	kept := run(day(crash, onLeader), 20, "crash.leader, etcd: it has exited")
+	repeated := run(day(restart, onFollower), 0)
+	added := run(day(restart, onFollower).with(commandsWithPasswords), 30)
+	first := newPage("First.", []*outcome{run(repeated.badDay, 40, "restart.follower, etcd: it has exited"), kept})
+	later := newPage("Second.", []*outcome{repeated, added})
+
+	expected := newPage("First.", []*outcome{repeated, kept, added})
+	expected.headings = append(expected.headings, "From a later run: `restart.follower`, `restart.follower.ctl-passwords`. Second.")
+	merged := first
+	for range []string{"once", "again"} {
+		merged = parsePage(merged.markdown(), merged.csvText()).merge(later)
+		if !reflect.DeepEqual(merged, expected) {
+			t.Errorf("the page is:\n%s\ninstead of:\n%s", merged.markdown()+merged.csvText(), expected.markdown()+expected.csvText())
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (o *outcome) isWorse(side int, figure string, m measure) bool {
 
 // losses returns the figures in which the side is worse. A further round can only remove some.
 func (o *outcome) losses(side int) (names []string) {
-	for _, c := range badDayClients {
+	for _, c := range o.clients() {
 		for _, m := range clientMeasures {
 			if figure := c.name + " " + m.name; o.isWorse(side, figure, m) {
 				names = append(names, figure)
@@ -92,7 +92,7 @@ func (o *outcome) pair(figure string) string {
 // String returns the verdict for the console, with a line for each client that fares worse with us.
 func (o *outcome) String() string {
 	verdict, _ := o.verdict()
-	line := fmt.Sprintf("%-28s round %d: %s", o.name(), len(o.runs[ourSide]), verdict)
+	line := fmt.Sprintf("%-32s round %d: %s", o.name(), len(o.runs[ourSide]), verdict)
 	if count := len(o.losses(theirSide)); count > 0 {
 		line += fmt.Sprintf("; better figures: %d", count)
 	}
@@ -115,7 +115,7 @@ func (o *outcome) clientRange(side int, m measure) string {
 		return "–"
 	}
 	var medians sample
-	for _, c := range badDayClients {
+	for _, c := range o.clients() {
 		medians = append(medians, o.sample(side, c.name+" "+m.name).quantile(0.5))
 	}
 	best, worst := formatNumber(medians.quantile(0)), formatNumber(medians.quantile(1))
@@ -133,21 +133,16 @@ func (o *outcome) csvLine(figure string, m measure) string {
 		verdict = "better"
 	}
 	ours, theirs := o.sample(ourSide, figure), o.sample(theirSide, figure)
-	return fmt.Sprintf("%s,%s,%d,%q,%q,%s\n", o.name(), figure, len(ours), ours.medianAndRange(), theirs.medianAndRange(), verdict)
+	return fmt.Sprintf("%s,%s,%d,%q,%q,%s", o.name(), figure, len(ours), ours.medianAndRange(), theirs.medianAndRange(), verdict)
 }
 
-// badDaysCSV returns every figure. They are too many for the page.
-func badDaysCSV(outcomes []*outcome) string {
-	text := "row,figure,rounds,etclite: median (range),etcd: median (range),etclite is\n"
-	for _, o := range outcomes {
-		for _, c := range badDayClients {
-			for _, m := range clientMeasures {
-				text += o.csvLine(c.name+" "+m.name, m)
-			}
+func (o *outcome) csvLines() (lines []string) {
+	for _, c := range o.clients() {
+		for _, m := range clientMeasures {
+			lines = append(lines, o.csvLine(c.name+" "+m.name, m))
 		}
-		text += o.csvLine(electionsMeasure.name, electionsMeasure)
 	}
-	return text
+	return append(lines, o.csvLine(electionsMeasure.name, electionsMeasure))
 }
 
 // describeLosses returns one item for each reason.
@@ -169,21 +164,11 @@ func (o *outcome) describeLosses() (items []string) {
 	return items
 }
 
-func badDaysMarkdown(heading string, outcomes []*outcome) string {
-	table := "| Row | etclite is |"
+func (o *outcome) tableLine() string {
+	verdict, _ := o.verdict()
+	line := fmt.Sprintf("| %s | %s |", o.name(), verdict)
 	for _, m := range clientMeasures {
-		table += " " + m.name + " |"
+		line += fmt.Sprintf(" %s / %s |", o.clientRange(ourSide, m), o.clientRange(theirSide, m))
 	}
-	table += " elections |\n|---|---|" + strings.Repeat("--:|", len(clientMeasures)+1) + "\n"
-	var losses, failures []string
-	for _, o := range outcomes {
-		verdict, _ := o.verdict()
-		table += fmt.Sprintf("| %s | %s |", o.name(), verdict)
-		for _, m := range clientMeasures {
-			table += fmt.Sprintf(" %s / %s |", o.clientRange(ourSide, m), o.clientRange(theirSide, m))
-		}
-		table += fmt.Sprintf(" %s |\n", o.pair(electionsMeasure.name))
-		losses, failures = append(losses, o.describeLosses()...), append(failures, o.failures...)
-	}
-	return fmt.Sprintf("\n%s\n\n%s\n", heading, table) + section("Where etclite loses", losses) + section("Failed runs", failures)
+	return line + fmt.Sprintf(" %s |", o.pair(electionsMeasure.name))
 }

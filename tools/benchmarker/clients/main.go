@@ -1,4 +1,4 @@
-// A client of tools/bad-days: client clientv3|json NAME ADDRESS,... INTERVAL DEADLINE TTL
+// A client of tools/bad-days: client clientv3|json|ctl NAME ADDRESS,... INTERVAL DEADLINE TTL
 //
 // The last three are seconds. It runs until it is killed, and prints a line "NOW KIND BEGAN [DETAIL]" for each event:
 //
@@ -43,7 +43,7 @@ func must[T any](value T, err error) T {
 func main() {
 	seconds := func(argument int) time.Duration { return must(time.ParseDuration(os.Args[argument] + "s")) }
 	key, addresses, interval, deadline, ttl := prefix+os.Args[2], strings.Split(os.Args[3], ","), seconds(4), seconds(5), seconds(6)
-	cluster := map[string]func([]string) library{"clientv3": newGoClient, "json": newJSONClient}[os.Args[1]](addresses)
+	cluster := map[string]func([]string) library{"clientv3": newGoClient, "json": newJSONClient, "ctl": newCtlClient}[os.Args[1]](addresses)
 	go func() {
 		cluster.keepLease(ttl, func() { fmt.Println(now(), "renewed", now()) })
 		fmt.Println(now(), "expired", now())
