@@ -69,7 +69,7 @@ struct ImportElection {
             case .alarmed: throw Self.alarmError
             case .incomplete:
                 try poll.pause(
-                    silence(of: vote, others)
+                    silence(of: vote, others, poll.errors)
                         ?? "waiting for a majority of members with equal data and no CORRUPT alarm; if this lasts, see their logs"
                 )
             case .suspect:
@@ -188,7 +188,8 @@ struct ImportElection {
             if let source = vote.source { return source }
             probe.dial(others, besides: vote)
             if poll.rounds > 0 {
-                try poll.pause(silence(of: vote, others) ?? "waiting for the members to agree on the most recent log")
+                try poll.pause(
+                    silence(of: vote, others, poll.errors) ?? "waiting for the members to agree on the most recent log")
             }
             others = try poll.votes()
         }
@@ -227,14 +228,16 @@ struct ImportElection {
     }
 
     /// Describes the wait for members that do not respond; nil if all do.
-    private func silence(of vote: ImportVote, _ others: [ImportVote]) -> String? {
+    private func silence(of vote: ImportVote, _ others: [ImportVote], _ errors: [String: String]) -> String? {
         let silent = vote.log.peers.filter { peer in peer.id != vote.member && !others.contains { $0.member == peer.id } }
         guard !silent.isEmpty else { return nil }
         if silent.contains(where: { $0.id == vote.candidate }) {
             return "waiting for \(Self.name(vote.candidate, silent)), which has this member's vote and no longer responds. Start "
                 + "it again. If it is lost: \(files.wayBack), and import again without it"
         }
-        let names = silent.map { Self.name($0.id, silent) }.joined(separator: ", ")
+        let names = silent.map { peer in
+            ([Self.name(peer.id, silent)] + peer.peerURLs.compactMap { errors[$0] }).joined(separator: ": ")
+        }.joined(separator: ", ")
         return "waiting for a majority of the members to begin the import; no response from \(names). Stop etcd there, and start "
             + "etclite with --import-etcd; if that is done, check the peer URLs and the firewall. "
             + "If a majority is lost for good, start one member with --force-new-cluster as well"
@@ -253,6 +256,8 @@ private struct VotePoll {
     let client: PeerClient
     var urls: Set<String>
     var rounds = 0
+    /// The error of each URL that did not respond in the last round.
+    var errors: [String: String] = [:]
     var report = (status: "", due: ContinuousClock.now)
 
     /// Bounds the addresses that other members can make this one poll.
@@ -264,7 +269,9 @@ private struct VotePoll {
 
     mutating func votes() throws -> [ImportVote] {
         rounds += 1
-        let others = try client.wait { [client, urls, own] in await client.votes(at: urls, besides: own) }
+        let round = try client.wait { [client, urls, own] in await client.votes(at: urls, besides: own) }
+        let others = round.votes
+        errors = round.errors
         // A log that lags may lack members and addresses.
         let known = Self.urls(of: others.flatMap(\.log.peers), besides: own)
         urls.formUnion(known.subtracting(urls).prefix(max(0, Self.maxURLs - urls.count)))
@@ -318,12 +325,20 @@ extension PeerClient {
         return response.status == 200 ? try? CheckedJSON.decode(ImportVote.self, from: response.body) : nil
     }
 
-    /// One vote of each other member of the same cluster that responds.
-    fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> [ImportVote] {
-        var seen = Set([own.member])
-        return await Self.responses(of: urls) { try await importVote(at: $0) }.filter {
-            $0.cluster == own.cluster && seen.insert($0.member).inserted
+    /// One vote of each other member of the same cluster that responds, and the error of each URL that does not.
+    fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> (votes: [ImportVote], errors: [String: String])
+    {
+        let errors = NIOLockedValueBox([String: String]())
+        let all = await Self.responses(of: urls) { url -> ImportVote? in
+            do {
+                return try await importVote(at: url)
+            } catch {
+                errors.withLockedValue { $0[url] = "\(error)" }
+                return nil
+            }
         }
+        var seen = Set([own.member])
+        return (all.filter { $0.cluster == own.cluster && seen.insert($0.member).inserted }, errors.withLockedValue { $0 })
     }
 }
 
