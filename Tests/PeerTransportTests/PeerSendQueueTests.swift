@@ -1,6 +1,8 @@
 import Codec
 import NIOCore
 import Raft
+import TLS
+import TestCertificates
 import TestSupport
 import Testing
 
@@ -101,6 +103,29 @@ struct PeerSendQueueTests {
         }
         #expect(kinds.contains(.part) && bytesBefore < 10 << 20)
         withExtendedLifetime(server) {}
+    }
+
+    @Test("A heartbeat overtakes a large append on a link with TLS too")
+    func heartbeatOvertakesLargeAppendWithTLS() throws {
+        let directory = try TemporaryDirectory()
+        try TestAuthority().issue("peer", hosts: ["127.0.0.1"]).write(to: directory.path, as: "peer")
+        var settings = TLSSettings()
+        settings.certificateFile = directory.path + "/peer.pem"
+        settings.keyFile = directory.path + "/peer-key.pem"
+        settings.trustsAnyServer = true
+        let tls = try TLSPolicy(settings)
+        let (sender, receiver) = (try TestMember(1, tls: tls), try TestMember(2, security: .encrypted(tls)))
+        try sender.setPeers([(two, ["https://127.0.0.1:\(receiver.port)"])])
+        #expect(try sender.isConnected(receiver))
+        let (large, small) = (append(1, bytes: 2 << 20, from: one, to: two), heartbeat(5, from: one, to: two))
+        try sender.onLoop { state in
+            state.links.send(large)
+            state.links.flush()
+            state.links.send(small)
+        }
+        #expect(try receiver.eventually { $0.record.messages.count == 2 })
+        #expect(try receiver.onLoop { $0.record.messages.map(\.isAppend) } == [false, true])
+        withExtendedLifetime((directory, sender)) {}
     }
 
     @Test("Invalid parts close the connection")

@@ -65,7 +65,7 @@ final class TestMember: Sendable {
     init(
         _ id: UInt64, cluster: UInt64 = 0xc1, port: Int = 0, limits: PeerLimits = PeerLimits(),
         http: HTTPServerLimits = .init(),
-        directory: String? = nil, offersConnections: Bool = false, tls: TLSPolicy = .system
+        directory: String? = nil, offersConnections: Bool = false, tls: TLSPolicy = .system, security: PortSecurity = .plaintext
     ) throws {
         // A fake peer would mistake a reverse connection for the one that it expects.
         var adjusted = limits
@@ -85,7 +85,7 @@ final class TestMember: Sendable {
                 handlers: Self.handlers(record))
             listener.secondaryProtocol = links.secondaryProtocol
             let state = NIOLoopBound(State(listener: listener, links: links, record: record), eventLoop: loop)
-            return listener.bind(.tcp(host: "127.0.0.1", port: port)).map { (state, $0 ?? 0) }
+            return listener.bind(.tcp(host: "127.0.0.1", port: port), security).map { (state, $0 ?? 0) }
         }.wait()
         self.state = state
         self.port = port

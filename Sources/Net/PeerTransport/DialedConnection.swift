@@ -101,11 +101,12 @@ final class DialedConnection: ChannelInboundHandler {
     }
 
     private func setOptions(of channel: any Channel) throws {
-        let (options, high) = (channel.syncOptions, PeerLimits.writeHighWatermark)
+        guard handshake.purpose == .messages else { return }
+        // Bytes in the channel's and the kernel's buffers cannot be overtaken by a heartbeat, so keep the unsent part small.
+        let (options, high) = (channel.syncOptions, PeerLimits.maxUnsentBytes)
         try options?.setOption(.writeBufferWaterMark, value: .init(low: high / 2, high: high))
-        guard handshake.purpose == .messages, channel.localAddress?.port != nil else { return }
-        // Bytes in the kernel's send buffer cannot be overtaken by a heartbeat, so keep the unsent part small.
-        try options?.setOption(.tcpOption(.notSentLowWater), value: PeerLimits.maxKernelUnsentBytes)
+        guard channel.localAddress?.port != nil else { return }
+        try options?.setOption(.tcpOption(.notSentLowWater), value: high)
         try options?.setOption(
             .tcpOption(.init(rawValue: TCP_USER_TIMEOUT)), value: links.limits.tcpUserTimeoutMilliseconds)
     }

@@ -76,8 +76,8 @@ package struct PeerLimits: Sendable {
     /// Larger messages are split into parts of this size, between which other frames fit. The kernel's and the channel's buffers
     /// hold little more, so this size, not that of the message, bounds the delay of a heartbeat on a slow link.
     static let partBytes = 32 << 10
-    static let writeHighWatermark = 64 << 10
-    static let maxKernelUnsentBytes = 32 << 10
+    /// The unsent bytes of a message stream, in the channel and in the kernel, from which on each takes no further part.
+    static let maxUnsentBytes = 16 << 10
     /// Limit on the bytes sent to one peer per event-loop tick.
     static let maxBytesPerTick = 1 << 20
     /// A batch of small messages is sent once it reaches this size.

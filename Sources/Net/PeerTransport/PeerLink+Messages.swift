@@ -45,14 +45,14 @@ extension PeerLink {
         // Any of these calls may close the connection or change its writability, so both are checked on each iteration.
         while let open {
             sendBatch(on: open)
-            var parts = 0
-            while open.isWritable, let frame = sendQueue.takeBulk() {
+            let before = bytes
+            // Flush after each part: the TLS handler holds writes until then, and the channel would stay writable for any amount.
+            while open.isWritable, bytes - before < PeerLimits.partBytes, let frame = sendQueue.takeBulk() {
                 bytes += frame.readableBytes
-                parts += 1
                 write(frame, on: open)
             }
             open.flush()
-            guard parts > 0, open.isWritable, bytes < PeerLimits.maxBytesPerTick else { break }
+            guard bytes > before, open.isWritable, bytes < PeerLimits.maxBytesPerTick else { break }
         }
         isPumping = false
         guard let open else { return }
