@@ -152,10 +152,7 @@ int etclite_page_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 of
 }
 
 int etclite_page_write(vfs_file *file, const void *buffer, int amount, sqlite3_int64 offset) {
-    if (offset == 0 && amount >= HEADER_BYTES) {
-        learn(file, buffer);
-        if (((const unsigned char *)buffer)[WRITE_VERSION] != VERSION_WAL) file->is_sealed = 0;
-    }
+    if (offset == 0 && amount >= HEADER_BYTES) learn(file, buffer);
     if (file->page_bytes == 0) return file->real->pMethods->xWrite(file->real, buffer, amount, offset);
     /* A partial write would leave a wrong checksum. */
     if (!is_page(file, amount, offset)) return SQLITE_IOERR_WRITE;

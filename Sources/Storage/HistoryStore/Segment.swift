@@ -359,8 +359,8 @@ package final class Segment {
 }
 
 extension HistoryWriter {
-    /// Closes a segment that is no longer written: rolls back an unfinished transaction, indexes the keys, and gives the file its
-    /// final name. It can be repeated after a crash.
+    /// Closes a segment that is no longer written: rolls back an unfinished transaction, indexes the keys, seals the file, and
+    /// gives it its final name. It can be repeated after a crash.
     ///
     /// - Returns: The new name; nil if the segment was empty and has been removed.
     package static func close(_ file: HistoryFile, in directory: String) throws(StorageError) -> HistoryFile? {
@@ -372,7 +372,7 @@ extension HistoryWriter {
             for suffix in ["", "-journal"] { try FileOperations.remove(path + suffix) }
             return nil
         }
-        if !segment.hasKeyIndex { try addKeyIndex(connection) }
+        if !segment.hasKeyIndex || connection.needsSeal { try seal(connection, addingKeyIndex: !segment.hasKeyIndex) }
         connection.close()
         Failpoint.hit("history.before-rename")
         let closed = HistoryFile(.segment(first: file.start + 1, last: segment.header.end.index), member: file.member)
@@ -381,11 +381,13 @@ extension HistoryWriter {
         return closed
     }
 
-    /// The index only makes queries faster. If a sqlite3 shell holds a lock or the disk is full, the segment goes without it, so
-    /// that archiving continues.
-    private static func addKeyIndex(_ connection: Connection) throws(StorageError) {
+    /// No reader needs the index or the seal. If a sqlite3 shell holds a lock or the disk is full, the segment goes without them,
+    /// so that archiving continues.
+    private static func seal(_ connection: Connection, addingKeyIndex: Bool) throws(StorageError) {
         do {
-            try connection.execute("BEGIN EXCLUSIVE; \(SegmentWriter.keyIndexSQL)")
+            try connection.execute("BEGIN EXCLUSIVE")
+            if addingKeyIndex { try connection.execute(SegmentWriter.keyIndexSQL) }
+            try connection.seal()
             Failpoint.hit("history.before-index-commit")
             try connection.execute("COMMIT")
         } catch {

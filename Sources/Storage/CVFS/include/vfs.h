@@ -67,11 +67,12 @@ int etclite_vfs_read_stored(struct etclite_stored_file *file, void *buffer, int 
  * In a database created with 8 reserved bytes per page (SQLITE_FCNTL_RESERVE_BYTES), each page gets a checksum when it is
  * written to the main file. Each read verifies it, even a read of part of a page, and returns SQLITE_IOERR_DATA on a mismatch.
  *
- * A database in WAL mode can also be sealed, so that no program without this VFS can leave a page without a valid checksum:
+ * A database can also be sealed, so that no program without this VFS can leave a page without a valid checksum:
  *  - Pages already carry their checksums in the WAL (wal_checksum.c), so a checkpoint by any program copies valid pages.
  *  - The header's write version is stored as 3, so any other program opens the database read-only
- *    (sqlite.org/fileformat2.html#file_format_version_numbers). This VFS shows SQLite the usual 2.
- * The seal is part of the file. It ends when the database leaves WAL mode, and `VACUUM INTO` does not copy it. */
+ *    (sqlite.org/fileformat2.html#file_format_version_numbers). This VFS shows SQLite a 2; the read version alone selects WAL mode.
+ * The seal is part of the file, and `VACUUM INTO` does not copy it. A rollback journal gets page 1 as SQLite sees it, without a
+ * valid checksum, so a file whose journal another program may roll back is sealed only by its last transaction. */
 
 /* True when the database has page checksums and is not sealed. The connection must have read from it. */
 int etclite_page_checksum_needs_seal(struct sqlite3 *db);
