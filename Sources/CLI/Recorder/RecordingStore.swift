@@ -90,8 +90,10 @@ final class RecordingStore {
         machine = try StateMachine(reader: reader, maxV2Events: writer.maxV2Events, leases: writer.takeLeases())
         machine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: Self.largeDeletionKeys, bytes: Self.maxBufferedBytes))
         let confirmed = max(log.committed, machine.applied.index)
+        let fileLock = StateFileLock()
+        try fileLock.track(directory.stateDatabase)
         archiver = ArchiveWorker(
-            directory, history, identity: log.identity, logEnd: confirmed, fileLock: StateFileLock()
+            directory, history, identity: log.identity, logEnd: confirmed, fileLock: fileLock
         ) { if case .history(let text, _) = $0 { report(text) } }
         (machine.isRecording, writer.history) = (true, archiver.writer)
         try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: confirmed)

@@ -110,6 +110,24 @@ private final class SteppedMember {
 
 @Suite("History: steps of the archiver")
 struct ArchiverStepTests {
+    @Test func archiverPausesWhileAnotherDirectoryIsInThePlaceOfItsOwn() throws {
+        let (old, restored) = (try SteppedMember(), try SteppedMember(id: 0xcd))
+        try restored.member.flush(upTo: 5)
+        try old.member.flush(upTo: 10)
+        old.member.writer.endSegment()
+        let (path, other) = (old.member.directory.member, restored.member.directory.member)
+        try FileOperations.rename(path, to: path + ".old")
+        try FileOperations.rename(other, to: path)
+        let names = FileOperations.names(in: old.member.directory.history)
+        for _ in 0..<3 { #expect(!old.step()) }
+        #expect(old.delivered.isEmpty && FileOperations.names(in: old.member.directory.history) == names)
+
+        try FileOperations.rename(path, to: other)
+        try FileOperations.rename(path + ".old", to: path)
+        try old.write(upTo: 20)
+        #expect(old.delivered.contains { $0.end == 20 })
+    }
+
     @Test func suspendedArchiverShipsNothingUntilItResumes() throws {
         let stepped = try SteppedMember()
         try stepped.write(upTo: 20)

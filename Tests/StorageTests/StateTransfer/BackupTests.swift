@@ -38,6 +38,19 @@ struct BackupTests {
         #expect(!FileOperations.exists(file + ".partial") && !FileOperations.exists(file + "-wal"))
     }
 
+    @Test func fileThatHasReplacedTheStateDatabaseIsNotCopied() throws {
+        let (lock, path) = (StateFileLock(), directory.file("member.db"))
+        for name in [path, directory.file("restored.db")] { try Connection(fixture.path, as: .copier).copy(to: name) }
+        try lock.track(path)
+        func copy() throws { _ = try PreparedCopy(.backup, of: path, identity: Logs.identity, at: file, lock: lock).open() }
+        try copy()
+        try FileOperations.rename(directory.file("restored.db"), to: path)
+        let error = #expect(throws: StorageError.self) { try copy() }
+        #expect(error?.writeStall == .removed)
+        try lock.track(path)
+        try copy()
+    }
+
     @Test("Writes after a backup succeed and do not change it")
     func laterWritesSucceedAndAreNotInBackup() throws {
         let before = try dump(fixture.path)

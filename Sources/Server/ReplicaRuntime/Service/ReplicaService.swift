@@ -45,6 +45,7 @@ package final class ReplicaService: @unchecked Sendable {
     ) throws(StorageError) -> ReplicaService {
         let fileLock = StateFileLock()
         let opened = try OpenedStores.open(directory, configuration, history: history, fileLock: fileLock, logEvent: logEvent)
+        try fileLock.track(directory.stateDatabase)
         let scrubber = scrubber ?? Scrubber(directory, interval: 0) { _ in }
         let identity = opened.log.identity
         let files = DirectoryFiles(

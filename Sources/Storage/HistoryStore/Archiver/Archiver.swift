@@ -16,6 +16,8 @@ package final class Archiver {
     private let maxBytes: Int
     private let volume: String
     private let transfer: String
+    /// While the directory is moved aside, the archiver pauses: its paths may lead to the files of a restored member.
+    private let memberDirectory: FilePresence
     private let logEnd: UInt64
     private let writer: HistoryWriter
     private let host: ArchiverHost
@@ -55,6 +57,7 @@ package final class Archiver {
     ) {
         (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
         transfer = directory.transfer
+        memberDirectory = FilePresence([directory.member])
         forgottenEntry = min(directory.forgottenEntry, logEnd.value)
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
         budget = HistoryBudget(maxBytes: maxBytes, freeBytes: FileOperations.freeBytes(volume), historyBytes: 0)
@@ -69,6 +72,7 @@ package final class Archiver {
 
     /// - Parameter neededBytes: Free space that a backup or a snapshot needs now.
     package func step(at time: ArchiverTime, neededBytes: Int = 0) {
+        guard memberDirectory.isIntact else { return mailbox.publish(shippers.compactMap { $0.report(isAvailable: false) }) }
         let now = time.monotonic
         if !isLoaded {
             isLoaded = true
@@ -269,9 +273,10 @@ package final class Archiver {
         for shipper in shippers { shipper.endBackoff() }
     }
 
-    /// Whether the last step has left no work running, so that each destination has everything or is failing.
+    /// Whether the last step has left no work running, so that each destination has everything or is failing. A paused
+    /// archiver collects no results, and counts as drained.
     package var isDrained: Bool {
-        !baseMaker.isRunning && !shippers.contains(where: \.isRunning)
+        !memberDirectory.isIntact || !baseMaker.isRunning && !shippers.contains(where: \.isRunning)
     }
 
     /// Cancels the remaining work. No step may follow.

@@ -11,7 +11,7 @@ package enum StateCopy {
     package static func make(
         ofRunning database: String, to path: String, lock: StateFileLock, cancellation: CancellationToken
     ) throws(StorageError) {
-        try lock.withLock { () throws(StorageError) in
+        try lock.withTrackedFile { () throws(StorageError) in
             let source = try Connection(database, as: .copier)
             defer { source.close() }
             source.interrupt { cancellation.isCancelled }
@@ -87,12 +87,32 @@ package enum StateCopy {
 
 /// Excludes copying the state database while it is being swapped. A copy opened between the removal of the old WAL and the rename
 /// could read, or leave behind, data that belongs to neither file. A copy holds the lock only while it reads pages.
+///
+/// A copy opens the file by its path, so the lock also knows which file is the member's. If an operator restores a backup into the
+/// place of a running member, a copy would otherwise pass the restored state off as that member's.
 package final class StateFileLock: Sendable {
-    private let lock = Mutex<Void>(())
+    private let file = Mutex(FilePresence([]))
 
     package init() {}
 
+    /// Takes the file that is at `path` as the member's, after `replace` has run under the lock.
+    package func track(_ path: String, after replace: () throws(StorageError) -> Void = {}) throws(StorageError) {
+        try file.withLock { file throws(StorageError) in
+            try replace()
+            file = FilePresence([path])
+        }
+    }
+
     package func withLock<Value: ~Copyable>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
-        try lock.withLock { _ throws(StorageError) in try body() }
+        try file.withLock { _ throws(StorageError) in try body() }
+    }
+
+    /// Like `withLock`, but throws `removed` unless the member's file is at its path before and after `body`.
+    fileprivate func withTrackedFile(_ body: () throws(StorageError) -> Void) throws(StorageError) {
+        try file.withLock { file throws(StorageError) in
+            try file.require()
+            try body()
+            try file.require()
+        }
     }
 }

@@ -417,7 +417,7 @@ package final class FlushWorker: @unchecked Sendable {
         if phase != .swapping { try closeStore() }
         phase = .swapping
         do {
-            try settings.fileLock.withLock { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
+            try settings.fileLock.track(path) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
             let history = store.history
             store = try StateWriter(path, maxV2Events: settings.maxV2Events)
             store.history = history
