@@ -37,12 +37,11 @@ package struct Salvage: Sendable {
         let backup = work + "/backup.db"
         var salvaged: StateSalvage.Report
         do throws(StorageError) {
-            salvaged = try StateSalvage(
-                source.file, log: source.log, history: source.history, scratch: work + "/rows.db", progress: progress
-            ).write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
+            salvaged = try source.read(scratch: work + "/rows.db", progress: progress)
+                .write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
             try FileOperations.remove(work + "/rows.db")
         } catch {
-            guard source.canReplay else { throw error }
+            guard source.canReplay, error.writeStall != .diskFull else { throw error }
             throw .rejected("\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
         }
         salvaged.losses.problems += source.problems
@@ -52,11 +51,17 @@ package struct Salvage: Sendable {
             name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
         restore.marksCompacted = true
         let restored = try restore.run(backup, with: builder)
-        let isMember = source.file != path
+        var notices = source.notices
+        if source.file != path {
+            notices += Freshness.notices(forMember: restored.backup.member, of: restored.backup.configuration)
+        }
+        if salvaged.ignoresPageChecksums {
+            notices.append(
+                "some pages have wrong checksums, as after a write with sqlite3. They were read unverified, "
+                    + "and the contents were compared with the recorded hashes instead")
+        }
         return Report(
-            file: source.file, salvaged: salvaged, restored: restored, name: name, canReplay: source.canReplay,
-            notices: source.notices
-                + (isMember ? Freshness.notices(forMember: restored.backup.member, of: restored.backup.configuration) : []))
+            file: source.file, salvaged: salvaged, restored: restored, name: name, canReplay: source.canReplay, notices: notices)
     }
 }
 
@@ -104,6 +109,13 @@ private struct Source {
             (confirmed, canReplay) = (log.confirmed, false)
             notices.append("the unconfirmed changes after index \(log.confirmed) are omitted")
         }
+    }
+
+    func read(scratch: String, progress: ProgressReport?) throws(StorageError) -> StateSalvage {
+        guard log != nil || history != nil else {
+            return try StateSalvage.ofSingleFile(file, scratch: scratch, progress: progress)
+        }
+        return try StateSalvage(file, log: log, history: history, scratch: scratch, progress: progress)
     }
 
     private mutating func openHistory(_ directory: DataDirectory, _ progress: ProgressReport?) throws(StorageError) {

@@ -2,8 +2,7 @@ import Glibc
 import SQLite
 import StorageFiles
 
-/// The pages of a state database and its WAL, read without SQLite, which ends a scan at the first bad page. Only pages with a
-/// valid checksum are returned. The format is described in sqlite.org/fileformat2.html.
+/// The pages of a state database and its WAL, read without SQLite, which ends a scan at the first bad page. The format is described in sqlite.org/fileformat2.html.
 final class PageFile {
     /// SQLite's default, which every state database has.
     static let pageBytes = 4096
@@ -13,6 +12,7 @@ final class PageFile {
     private(set) var pageCount: UInt32
     /// The pages that were needed and could not be read.
     private(set) var corrupt: Set<UInt32> = []
+    private let verifiesPages: Bool
     private let database: Int32
     private let wal: Int32
     private let walOffsets: [UInt32: Int]
@@ -21,7 +21,10 @@ final class PageFile {
     private var hasPointerMap = false
 
     /// A missing file has no pages.
-    init(_ path: String) throws(StorageError) {
+    ///
+    /// - Parameter verifiesPages: Whether a page with a wrong checksum counts as unreadable.
+    init(_ path: String, verifiesPages: Bool) throws(StorageError) {
+        self.verifiesPages = verifiesPages
         for file in [path, path + "-wal"] where FileOperations.kind(file) != nil {
             try FileOperations.requireFile(file, followLinks: true)
             guard access(file, R_OK) == 0 else { throw FileOperations.makeError("cannot read \(file)", errno) }
@@ -51,7 +54,7 @@ final class PageFile {
                 // The checksum of the frame has been verified. The WAL of a file that is not sealed has no page checksums.
                 if pread(wal, &page, page.count, off_t(offset)) == PageFile.pageBytes { return page }
             } else if pread(database, &page, page.count, off_t(number - 1) * off_t(PageFile.pageBytes)) == PageFile.pageBytes,
-                PageChecksum.isValid(page, number: number)
+                !verifiesPages || PageChecksum.isValid(page, number: number)
             {
                 return page
             }

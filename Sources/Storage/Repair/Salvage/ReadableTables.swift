@@ -21,8 +21,8 @@ final class ReadableTables {
     private var gapsByTable: [String: [Gap]] = [:]
 
     /// - Parameter scratch: The file to create.
-    init(of path: String, scratch: String, progress: ProgressReport?) throws(StorageError) {
-        let file = try PageFile(path)
+    init(of path: String, verifiesPages: Bool, scratch: String, progress: ProgressReport?) throws(StorageError) {
+        let file = try PageFile(path, verifiesPages: verifiesPages)
         let walker = BTreeWalker(file)
         // `Migrator.apply` records the number in `user_version`, except in format 1.
         let headerNumber = file.page(1).map { header in
@@ -55,6 +55,8 @@ final class ReadableTables {
     func gaps(in table: String) -> [Gap] { gapsByTable[table] ?? [] }
 
     func isComplete(_ tables: String...) -> Bool { tables.allSatisfy { gaps(in: $0).isEmpty } }
+
+    var areAllComplete: Bool { gapsByTable.values.allSatisfy(\.isEmpty) }
 
     private var statements: [String: Statement] = [:]
 

@@ -25,6 +25,8 @@ package final class StateSalvage {
         package var reached: Index = 0
         /// Whether the keys matched a recorded state hash.
         package var isVerified = false
+        /// Whether pages with a wrong checksum were used; see `ofSingleFile`.
+        package var ignoresPageChecksums = false
         /// The member that the files belong to, if its row is readable.
         package var member: Member?
     }
@@ -40,27 +42,63 @@ package final class StateSalvage {
     /// The state that the keys have reached. Without a readable `state` row, its position and counters are lower bounds.
     private var mark: StateMark
     private var isMarkExact: Bool
+    /// Whether the counters, leases, users and members match `StateChecksum`.
+    private let isMetadataVerified: Bool
 
     /// - Parameters:
     ///   - file: A state database or a backup.
     ///   - history: The member's segments, which must have been verified: a history that breaks off would leave older values.
     ///   - scratch: A file to create for intermediate results.
     package init(
-        _ file: String, log: LogContents?, history: RecordedHistory?, scratch: String, progress: ProgressReport?
+        _ file: String, log: LogContents?, history: RecordedHistory?, verifiesPages: Bool = true, scratch: String,
+        progress: ProgressReport?
     ) throws(StorageError) {
         (self.file, self.log, self.history, self.progress) = (file, log, history, progress)
-        tables = try ReadableTables(of: file, scratch: scratch, progress: progress)
+        tables = try ReadableTables(of: file, verifiesPages: verifiesPages, scratch: scratch, progress: progress)
         progress?("collecting keys", 0, nil)
         keys = try SalvagedKeys(tables)
         let reader = try StateReader(tables.connection)
         let isVerified = try tables.connection.integer("SELECT checksum FROM state") != nil && (try? reader.state()) != nil
         metadata = try SalvagedMetadata(tables, reader, isVerified: isVerified)
+        isMetadataVerified = isVerified
         try tables.connection.execute("UPDATE state SET checksum = NULL")
         let stored = try? reader.state()
         (mark, isMarkExact) = (StateMark(stored ?? StateMetadata()), stored != nil)
         metadata.ttlClockOffset = stored?.ttlClockOffset ?? 0
         if stored == nil { try estimateMark() }
         (report.corruptPages, report.stored) = (tables.corruptPages, isMarkExact ? Index(mark.index) : nil)
+        report.ignoresPageChecksums = !verifiesPages
+    }
+
+    /// Reads a file that has no log and no history, such as a backup.
+    ///
+    /// In a file that is not sealed, a `sqlite3` shell voids the checksum of each page that it writes, even if no row changes.
+    /// Such pages are used if all tables are then complete, and either the contents match the state hash and `StateChecksum`,
+    /// or nothing else is readable. A flipped bit in a value fails that comparison, so its page stays unreadable.
+    package static func ofSingleFile(_ file: String, scratch: String, progress: ProgressReport?) throws(StorageError)
+        -> StateSalvage
+    {
+        func read(verifiesPages: Bool) throws(StorageError) -> StateSalvage {
+            try FileOperations.remove(scratch)
+            return try StateSalvage(
+                file, log: nil, history: nil, verifiesPages: verifiesPages, scratch: scratch, progress: progress)
+        }
+        func attempt(verifiesPages: Bool) throws(StorageError) -> StateSalvage? {
+            do { return try read(verifiesPages: verifiesPages) } catch {
+                if case .diskFull = error { throw error }
+                return nil
+            }
+        }
+        var hasVerifiedRows = false
+        if let verified = try attempt(verifiesPages: true) {
+            if verified.tables.corruptPages.isEmpty { return verified }
+            hasVerifiedRows = verified.tables.hasRows
+        }
+        if let whole = try attempt(verifiesPages: false), whole.tables.areAllComplete {
+            guard hasVerifiedRows else { return whole }
+            if whole.isMetadataVerified, try whole.keys.confirm(whole.mark.hash, progress: progress) { return whole }
+        }
+        return try read(verifiesPages: true)
     }
 
     /// Replaces an unreadable `state` row with the manifest of a backup, or with the newest readable change.
@@ -112,6 +150,9 @@ package final class StateSalvage {
         let omitted = try markOmittedEntries()
         report.losses = try keys.losses()
         report.losses.problems = problems + omitted + verificationProblems
+        if report.ignoresPageChecksums, !isMetadataVerified {
+            report.losses.problems.append("the leases, users and roles are unverified, so any of them may be wrong")
+        }
         if !tables.isComplete("schema_migrations") {
             report.losses.problems.append(
                 "the file's format is unreadable, so it was read as format 1: any data that only a later format has is missing")
