@@ -85,6 +85,14 @@ struct ArchiveRestoreTests {
         #expect(try RestoreVerification(scratch("archive")).timelines.map(\.replays.count) == [1, 1])
     }
 
+    @Test func restoreOfTimelineDirectoryAllowsForTheTimelinesBesideIt() throws {
+        let ours = try ArchivingMember(scratch("a"), ModelLog()).archive(to: scratch("archive"))
+        #expect(try ArchiveRestore(ours).bump == 1_000_000_000)
+        try FileOperations.makeDirectories(scratch("archive/123456789abcdef0-1234"))
+        let plan = try ArchiveRestore(ours)
+        #expect(plan.bump == 2_000_000_000 && plan.notices.contains { $0.contains("123456789abcdef0-1234 is unreadable") })
+    }
+
     @Test func secondBumpKeepsRejectingTheRevisionsThatTheFirstSkipped() throws {
         let log = ModelLog()
         let archive = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive"))

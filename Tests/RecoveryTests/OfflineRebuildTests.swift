@@ -70,15 +70,16 @@ struct OfflineRebuildTests {
         #expect(Set(try FileManager.default.contentsOfDirectory(atPath: scratch.path)) == ["b", "d"])
         let connection = try Connection(scratch("b"), as: .immutable)
         #expect(try connection.integer("SELECT count(*) FROM v2_keys") == Int64(sample.model.table.count))
-        // Bytes 18 and 19 are 1 if the file is not in WAL mode (sqlite.org/fileformat2.html#the_database_header).
-        #expect(try #require(FileManager.default.contents(atPath: scratch("b")))[18...19] == Data([1, 1]))
+        // Byte 18 is 3 if the file is sealed, and byte 19 is 1 if it is not in WAL mode
+        // (sqlite.org/fileformat2.html#the_database_header).
+        #expect(try #require(FileManager.default.contents(atPath: scratch("b")))[18...19] == Data([3, 1]))
         let hot = try PreparedCopy(
             .base, of: sample.directory.stateDatabase,
             identity: Identity(member: manifest.member, cluster: manifest.cluster, origin: ""),
             at: scratch("hot")
         ).save()
         #expect(hot.applied.index == 260)
-        #expect(try #require(FileManager.default.contents(atPath: scratch("hot")))[18...19] == Data([1, 1]))
+        #expect(try #require(FileManager.default.contents(atPath: scratch("hot")))[18...19] == Data([3, 1]))
         #expect(throws: StorageError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
         #expect(throws: StorageError.self) { try Backup.make(of: sample.path, to: sample.directory.stateDatabase) }
     }
@@ -255,7 +256,28 @@ struct OfflineRebuildTests {
         #expect(throws: StorageError.self) { try receive(Array(bytes.dropLast(4096))) }
         #expect(FileManager.default.contents(atPath: scratch("c")) == Data("the last one".utf8))
         #expect(try receive(bytes) == manifest)
-        #expect(FileManager.default.contents(atPath: scratch("c")) == Data(bytes))
+        // Sealing rewrites the first page.
+        #expect(FileManager.default.contents(atPath: scratch("c"))?.dropFirst(4096) == Data(bytes).dropFirst(4096))
+        #expect(try Backup.inspect(of: scratch("c")) == manifest)
+    }
+
+    @Test(arguments: [true, false])
+    func overlappingDownloadsToOneNameLeaveOneWholeBackup(isReplacing: Bool) throws {
+        let scratch = TestDirectory()
+        let manifest = try Backup.make(of: SampleDirectory(scratch("d")).path, to: scratch("b"))
+        let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
+        do {
+            let first = try IncomingBackup(to: scratch("c"), isReplacing: isReplacing)
+            try first.append(bytes)
+            let second = try IncomingBackup(to: scratch("c"), isReplacing: isReplacing)
+            #expect(try first.finish() == manifest)
+            try second.append(Array(bytes.prefix(1000)))
+            #expect(try Backup.inspect(of: scratch("c")) == manifest)
+            try second.append(Array(bytes.dropFirst(1000)))
+            #expect((try? second.finish()) == (isReplacing ? manifest : nil))
+        }
+        #expect(try Backup.inspect(of: scratch("c")) == manifest)
+        #expect(FileOperations.names(in: scratch.path) == ["b", "c", "d"])
     }
 
     @Test("An unreadable log still allows a state-only backup; replay rejects a log that lacks applied entries")

@@ -21,7 +21,7 @@ import StorageFiles
         }
         return 0
     } catch let error as StorageError {
-        Output.standardError("etcliteutl: \(error)")
+        Output.standardError("etcliteutl: \(error.commandMessage)")
         return error.isIOFailure ? 2 : 1
     } catch let error as HistoryError {
         Output.standardError("etcliteutl: \(StorageError(error))")

@@ -26,9 +26,6 @@ package struct ArchiveRestore {
     /// A notice for each other timeline whose end is unknown.
     private let unreadableTimelines: [String]
 
-    /// The bump that etcd's documentation recommends for Kubernetes.
-    private static let bumpStep: UInt64 = 1_000_000_000
-
     /// - Parameters:
     ///   - moment: Nil chooses the end of the archive.
     ///   - bump: Nil chooses one that leads well past every revision in the archive.
@@ -47,21 +44,9 @@ package struct ArchiveRestore {
         }
         let target = try outline.position(at: moment, in: space, of: part.history)
         (self.files, self.timeline, self.target, self.newest) = (files, timeline, target, newest)
-        // Clients may have seen the revisions of the other timelines too.
-        var (ends, unreadable) = ([newest], [String]())
-        for other in archive.directories where other != files.path {
-            do throws(StorageError) {
-                let outline = try ArchivedTimeline(other, source: source).outline()
-                guard let end = outline.windows.last?.end else {
-                    throw outline.unreadable.last?.error ?? .rejected("it has no files")
-                }
-                ends.append(end)
-            } catch { unreadable.append("\(other) is unreadable; it may be newer, and have revisions beyond the bump: \(error)") }
-        }
-        unreadableTimelines = unreadable
-        // Each of those may have begun with a bump of its own.
-        let allowance = UInt64(unreadableTimelines.count) * Self.bumpStep
-        self.bump = bump ?? Self.defaultBump(from: target, past: ends) + allowance
+        let others = TimelineEnds(of: archive, except: files.path)
+        unreadableTimelines = others.notices
+        self.bump = bump ?? Self.defaultBump(from: target, past: [newest] + others.positions) + others.allowance
     }
 
     /// A round number, so that members get the same one from copies of the archive that end at different entries.
@@ -69,7 +54,8 @@ package struct ArchiveRestore {
         let distances = KeySpace.allCases.flatMap { space in
             ends.map { max(0, $0.revision(of: space)) - max(0, target.revision(of: space)) }
         }
-        return ((UInt64(clamping: distances.max() ?? 0) + bumpStep / 2) / bumpStep + 1) * bumpStep
+        let step = TimelineEnds.bumpStep
+        return ((UInt64(clamping: distances.max() ?? 0) + step / 2) / step + 1) * step
     }
 
     /// The defects of the archive that have been seen so far, and do not prevent this restore.
@@ -120,7 +106,12 @@ package struct ArchiveRestore {
                 guard StateMark(replayed.state).position == target else {
                     throw .rejected("\(history.path) changed during the restore; run etcliteutl verify on it, and try again")
                 }
-                let notices = try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
+                let reader = try StateReader(path: directory.stateDatabase, as: .immutable)
+                let voters = try reader.configuration().voters.count
+                reader.close()
+                let notices =
+                    try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
+                    + member.membershipNotices(votersOfSource: voters)
                 let description = "restored from the archive of timeline \(timeline) at index \(target.index)"
                 let options = try member.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
                 _ = try BackupFile.startCluster(in: directory, from: history.path, as: options)
@@ -172,9 +163,13 @@ extension HistoryExtent {
     /// An error that says what the archive lacks, and what it can restore.
     fileprivate func rejection(_ problem: String) -> StorageError {
         let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
-        // Such a file is intact, so an earlier state would lose writes for no reason.
+        // A file that is too new or too large may be intact, so an earlier state would lose writes for no reason.
         if let newer = unreadable.map(\.error).first(where: \.isNewerFormat) {
             return .rejected("\(path): \(problem)\n  restorable with this release: \(restorableText)\n\(newer)")
+        }
+        if let full = unreadable.map(\.error).first(where: { $0.writeStall == .diskFull }) {
+            return .rejected(
+                "\(path): \(problem)\n  restorable with the present space: \(restorableText)\n\(full.commandMessage)")
         }
         let fetch = "fetch the missing files from another copy of the archive, or from a member's history directory"
         let remedy =

@@ -1,4 +1,3 @@
-import Glibc
 import HistoryStore
 import Raft
 import RaftLog
@@ -65,57 +64,32 @@ extension LogContents {
     }
 }
 
-/// A backup streamed from a running server. It is written to `PATH.partial`, verified, and then renamed.
+/// A backup streamed from a running server. It gets its name only once it is verified, and leaves no file otherwise.
 package final class IncomingBackup {
     /// The note for a backup that its member has marked as possibly stale.
     package static let staleNotice =
         "the member could not confirm with a quorum that it is up to date, so this backup may lack acknowledged writes; "
         + "keep the previous one, and back up a healthy member if there is one"
 
-    private let path: String
-    private let partial: String
-    private let isReplacing: Bool
-    private var descriptor: Int32
+    private let file: StagedFile
 
     /// - Parameter isReplacing: Allows `path` to exist. The old file stays until the new one is verified.
     package init(to path: String, isReplacing: Bool = false) throws(StorageError) {
-        (self.path, self.isReplacing) = (path, isReplacing)
-        partial = path + ".partial"
-        guard isReplacing || FileOperations.kind(path) == nil else {
-            throw .rejected("\(path) already exists; choose another name")
-        }
-        try FileOperations.remove(partial)
-        descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .failed("cannot create \(partial): \(FileOperations.errorText(errno))") }
+        file = try StagedFile(for: path, isReplacing: isReplacing)
+        try file.create()
     }
 
-    deinit { abandon() }
-
     package func append(_ bytes: [UInt8]) throws(StorageError) {
-        do { try FileOperations.writeAll(bytes[...], to: descriptor, name: partial) } catch {
+        do { try file.append(bytes) } catch {
             throw .failed("\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
         }
     }
 
-    /// Verifies the file and renames it to its final name.
+    /// Verifies the file and gives it its name.
     ///
     /// - Parameter stateHash: The state hash that the server announced, if any.
     package func finish(stateHash: String? = nil) throws(StorageError) -> CopyManifest {
-        close(descriptor)
-        descriptor = -1
-        do {
-            return try BackupFile.verifyAndRename(partial, as: path, isReplacing: isReplacing, stateHash: stateHash)
-        } catch {
-            try? FileOperations.remove(partial)
-            throw error
-        }
-    }
-
-    /// Removes the partial file. Does nothing after `finish`.
-    package func abandon() {
-        guard descriptor >= 0 else { return }
-        close(descriptor)
-        descriptor = -1
-        try? FileOperations.remove(partial)
+        try file.endAppending()
+        return try BackupFile.publish(file, stateHash: stateHash)
     }
 }

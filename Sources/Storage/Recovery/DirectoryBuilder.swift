@@ -58,7 +58,7 @@ package final class DirectoryBuilder {
         guard FileOperations.isDirectory(container) else {
             throw .rejected("\(container) exists and is not a directory; choose another path")
         }
-        guard access(container, R_OK | W_OK | X_OK) == 0 else {
+        guard access(container, (exists ? R_OK : 0) | W_OK | X_OK) == 0 else {
             throw .failed(
                 "cannot write to \(container): \(FileOperations.errorText(errno)); give this user an empty directory at \(path), "
                     + "or choose another path")
@@ -106,7 +106,10 @@ package final class DirectoryBuilder {
             throw .rejected("cannot open \(partial.path): \(FileOperations.errorText(errno)); remove it and retry")
         }
         // Some network file systems cannot lock a directory, which is no reason to fail a restore.
-        guard flock(opened, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK else {
+        let isFree = flock(opened, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK
+        // The previous holder of the lock may have just renamed or removed the directory that was opened.
+        var (status, named) = (stat(), stat())
+        guard isFree, fstat(opened, &status) == 0, lstat(partial.path, &named) == 0, status.st_ino == named.st_ino else {
             close(opened)
             throw .rejected("another command is creating \(path); wait until it has finished")
         }
@@ -118,8 +121,7 @@ package final class DirectoryBuilder {
             throw .rejected("\(partial.path) exists and contains unrelated files; move it away and retry")
         }
         descriptor = opened
-        var status = stat()
-        if fstat(opened, &status) == 0, status.st_uid != geteuid() || status.st_mode & 0o077 != 0 {
+        if status.st_uid != geteuid() || status.st_mode & 0o077 != 0 {
             if status.st_uid != geteuid() { _ = fchown(opened, geteuid(), gid_t.max) }
             fchmod(opened, 0o700)
         }

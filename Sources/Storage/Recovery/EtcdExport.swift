@@ -21,24 +21,22 @@ package enum EtcdExport {
     ///   - source: A backup or a data directory. A server may be running on the directory.
     ///   - path: The snapshot to create, which must not exist.
     package static func run(_ source: String, to path: String, progress: ProgressReport? = nil) throws(StorageError) -> Report {
-        guard FileOperations.kind(path) == nil else { throw .rejected("\(path) already exists; choose another name") }
         guard !EtcdImport.isEtcdData(source) else { throw .rejected("\(source) is already an etcd snapshot or data directory") }
-        let scratch = try ScratchDirectory(prefix: DataDirectory(path: path).path)
-        defer { withExtendedLifetime(scratch) {} }
+        let staged = try StagedFile(for: path)
+        defer { withExtendedLifetime(staged) {} }
         let (backup, manifest): (String, CopyManifest)
         var notices: [String] = []
         if FileOperations.isDirectory(source) {
-            backup = scratch.path + "/backup.db"
+            backup = staged.directory + "/backup.db"
             manifest = try Backup.make(of: source, to: backup, progress: progress, warn: { notices.append($0) })
         } else {
             progress?("verifying the backup", 0, nil)
             (backup, manifest) = (source, try Backup.inspect(of: source))
         }
-        let staged = scratch.path + "/snapshot.db"
         let revisions = try BackupRevisions(backup: backup)
-        try write(revisions, to: staged, progress)
-        let summary = try SnapshotSummary(staged)
-        try FileOperations.renameWithoutReplacing(staged, to: path)
+        try write(revisions, to: staged.path, progress)
+        let summary = try SnapshotSummary(staged.path)
+        try staged.publish()
         notices += try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
         return Report(backup: manifest, revision: revisions.latestRevision, summary: summary, notices: notices)
     }

@@ -154,7 +154,10 @@ struct ReplaySource {
         try history.copy(to: target.history)
         if !history.segments.isEmpty { replay.recorder = HistoryWriter(directory: target.history, identity: log.identity) }
         defer { replay.recorder?.endSegment() }
-        return try replay.run(into: target.stateDatabase)
+        let report = try replay.run(into: target.stateDatabase)
+        // The recorder throws no error; it leaves a gap in the history.
+        if case .diskFull(let text)? = replay.recorder?.progress.lastInterruption?.error { throw .diskFull(text) }
+        return report
     }
 
     /// Builds the state database as of a moment, as a single file without a WAL.

@@ -19,12 +19,14 @@ package struct Restore: Sendable {
     package var token: String
     /// Added to the v2 index and the v3 revision, for a backup that is older than what clients of the lost cluster have seen.
     package var indexBump: UInt64
+    /// Raises the bump as far as needed for both the v2 index and the v3 revision to reach this value.
+    package var minRevision: UInt64 = 0
     /// Compacts the v3 history, as etcd's `--mark-compacted` does. Otherwise only the revisions that the bump skips are rejected.
     package var marksCompacted = false
     /// Accepts an etcd snapshot without verifying its SHA-256 digest, and data under a CORRUPT alarm.
     package var skipsDigest = false
     /// True if the operator specified the members of the new cluster. Required to import the directory of a multi-member etcd
-    /// cluster.
+    /// cluster; for other sources, a notice says that the member is alone.
     package var isMembershipExplicit = false
     /// The directory for the Raft log (`--wal-dir`); nil keeps it in the data directory.
     package var walDirectory: String?
@@ -64,7 +66,10 @@ package struct Restore: Sendable {
         try WALDirectory(path: walDirectory).requireVacant(for: directory)
         // After a crash between the two steps the directory is complete, and the server moves the log when it starts.
         let report = try build(from: source, with: builder)
-        try directory.moveLog(to: walDirectory)
+        do { try directory.moveLog(to: walDirectory) } catch {
+            guard case .diskFull(let text) = error else { throw error }
+            throw .diskFull("\(text); \(builder.path) is restored, so free some space and start the server, which moves the log")
+        }
         return report
     }
 
@@ -95,6 +100,7 @@ package struct Restore: Sendable {
                     + "etcliteutl restore \(source) --data-dir \(builder.path) --single-member")
         }
         var member = self
+        member.isMembershipExplicit = isMembershipExplicit || outcome.memberCount == 1
         member.name = name ?? outcome.name
         member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
         var report = try member.restore(backup, with: builder)
@@ -106,17 +112,39 @@ package struct Restore: Sendable {
     }
 
     private func restore(_ file: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
-        let source = try Backup.inspect(of: file)
+        let source = try Self.inspect(file)
         let options = try self.options(for: Origin(source))
-        let notices = try ExcludedPrefixes.notices(forFile: file)
+        let notices =
+            try ExcludedPrefixes.notices(forFile: file) + membershipNotices(votersOfSource: source.configuration.voters.count)
         try builder.build(
             { (directory: DataDirectory) throws(StorageError) in
                 let manifest = try BackupFile.restore(file, into: directory, as: options)
                 guard manifest == source else { throw .rejected("\(file) changed during the restore") }
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
         return Report(
-            directory: builder.path, backup: source, identity: options.identity, keysIndex: source.keysIndex + indexBump,
+            directory: builder.path, backup: source, identity: options.identity,
+            keysIndex: source.keysIndex + options.indexesSkipped,
             notices: notices)
+    }
+
+    private static func inspect(_ file: String) throws(StorageError) -> CopyManifest {
+        do { return try Backup.inspect(of: file) } catch {
+            guard case .corrupted(let file, let location, let reason) = error else { throw error }
+            throw .corrupted(
+                file: file, location: location,
+                reason: "\(reason). If you have no other backup, etcliteutl salvage saves its keys")
+        }
+    }
+
+    /// Warns of a restore that would split a cluster if it were repeated on each of its hosts.
+    ///
+    /// - Parameter votersOfSource: 0 if unknown, as for an etcd snapshot.
+    func membershipNotices(votersOfSource: Int) -> [String] {
+        guard !isMembershipExplicit, otherMembers.isEmpty, votersOfSource != 1 else { return [] }
+        return [
+            "this is the only member of the new cluster, whatever flags the server gets. The same command on other hosts makes "
+                + "separate clusters; for one cluster of several members, restore each with --name and --initial-cluster"
+        ]
     }
 
     /// The state from which a new cluster starts.
@@ -126,6 +154,8 @@ package struct Restore: Sendable {
         /// Differs between any two states that are not interchangeable.
         let fingerprint: String
         let usedIDs: [UInt64]
+        /// The lower of the v2 index and the v3 revision.
+        let lowerCounter: UInt64
 
         init(_ backup: CopyManifest) {
             description =
@@ -134,6 +164,7 @@ package struct Restore: Sendable {
                 "\(backup.cluster)/\(backup.member)/\(backup.stateHash)/\(backup.stateChecksum)/\(backup.applied.index)/"
                 + "\(backup.applied.term)/\(backup.revision)/\(backup.keysIndex)"
             usedIDs = [backup.member.value, backup.cluster.value]
+            lowerCounter = min(backup.keysIndex, UInt64(clamping: backup.revision))
         }
 
         /// A replayed state. Its fingerprint does not depend on which member's files were used.
@@ -143,6 +174,7 @@ package struct Restore: Sendable {
                 "\(timeline)/\(state.hash.hex)/\(state.applied.index)/\(state.applied.term)/\(state.time)/"
                 + "\(state.revisions.current)/\(state.revisions.compacted)/\(state.keysIndex)"
             usedIDs = [timeline.cluster.value]
+            lowerCounter = min(state.keysIndex, UInt64(clamping: state.revisions.current))
         }
     }
 
@@ -159,10 +191,12 @@ package struct Restore: Sendable {
                 "this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
         }
         let identity = Identity(member: MemberID(digest(of: origin, peerURLs).high), cluster: cluster, origin: origin.description)
-        var options = BackupFile.RestoreOptions(identity: identity, members: members, indexesSkipped: indexBump)
+        var options = BackupFile.RestoreOptions(identity: identity, members: members, indexesSkipped: bump(from: origin))
         options.marksCompacted = marksCompacted
         return options
     }
+
+    private func bump(from origin: Origin) -> UInt64 { max(indexBump, minRevision - min(minRevision, origin.lowerCounter)) }
 
     /// Returns a digest of everything that determines the initial state: the source, its contents, the options and the token.
     ///
@@ -171,7 +205,7 @@ package struct Restore: Sendable {
     private func digest(of origin: Origin, _ members: [String]) -> StateHash {
         var digest = StateHash()
         digest.add(
-            TreePath(clean: Array("\(origin.fingerprint)/\(indexBump)/\(marksCompacted)".utf8)),
+            TreePath(clean: Array("\(origin.fingerprint)/\(bump(from: origin))/\(marksCompacted)".utf8)),
             TreeNode(
                 isDirectory: false, value: Array((members.sorted() + [token]).joined(separator: "\n").utf8), created: 0,
                 modified: 0))
@@ -201,7 +235,6 @@ package struct Restore: Sendable {
         let builder = try DirectoryBuilder(path)
         let file = builder.scratch + "/backup.db"
         let incoming = try IncomingBackup(to: file)
-        defer { incoming.abandon() }
         let hash = try await receive(incoming)
         _ = try incoming.finish(stateHash: hash)
         return try asNewMember(walDirectory).run(file, with: builder)
@@ -211,6 +244,7 @@ package struct Restore: Sendable {
     private static func asNewMember(_ walDirectory: String?) -> Restore {
         var restore = Restore(name: "", peerURLs: ["http://localhost:2380"], token: randomToken())
         restore.walDirectory = walDirectory
+        restore.isMembershipExplicit = true
         return restore
     }
 }

@@ -67,6 +67,9 @@ package struct RestoreVerification: Sendable {
         }
     }
 
+    /// The first lack of scratch space. It makes sound files look unreadable, so no problem is reported then.
+    private var fullDisk: StorageError?
+
     private static let maxAttempts = 3
 
     /// Starts again if files have vanished meanwhile, because pruning would otherwise look like lost files.
@@ -82,9 +85,8 @@ package struct RestoreVerification: Sendable {
                 let timeline = try ArchivedTimeline(path, source: source)
                 listed = timeline
                 try test(timeline, &result, in: scratch, progress)
-            } catch .diskFull(let text) {
-                throw .failed("no space left on the device: \(text); choose another place with --scratch-dir")
             } catch { report(error) }
+            if let fullDisk { throw .failed("\(fullDisk); choose another place with --scratch-dir") }
             timelines.append(result)
             guard problems != before.problems, listed?.hasVanishedFiles == true else { return }
         }
@@ -159,6 +161,7 @@ package struct RestoreVerification: Sendable {
     }
 
     private mutating func report(_ error: StorageError) {
+        if case .diskFull = error { fullDisk = fullDisk ?? error }
         if error.isNewerFormat { hasNewerFormat = true }
         if !problems.contains(error.description) { problems.append(error.description) }
     }

@@ -8,7 +8,7 @@ extension Connection {
     /// True when the database has page checksums, and other programs can still write pages without them.
     package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
 
-    /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. The WAL must be empty.
+    /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. A WAL must be empty.
     package func seal() throws(StorageError) {
         let version = try integer("PRAGMA user_version") ?? 0
         etclite_page_checksum_seal(handle)
@@ -18,7 +18,15 @@ extension Connection {
 
     /// Copies the database as this connection sees it into a new file, without its free pages.
     package func copy(to path: String) throws(StorageError) {
-        try prepare("VACUUM INTO ?").run([.string(path)])
+        // Opens the source's WAL index, which is all that the copy may write on the source's disk.
+        _ = try pageCount()
+        // SQLite does not say which file an error is about.
+        do { try prepare("VACUUM INTO ?").run([.string(path)]) } catch .diskFull {
+            throw .diskFull("cannot write \(path)")
+        } catch .sqlite(let result) where result.isFailedWrite {
+            throw StorageError(
+                extendedCode: result.extendedCode, message: result.message, file: path, systemError: result.systemError)
+        } catch { throw error }
         guard etclite_page_checksum_stamp(path) == 0 else {
             throw StorageError(
                 extendedCode: 10, message: "cannot write the page checksums", file: path, systemError: errno)

@@ -36,6 +36,11 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
     /// Matches `ENOSPC`, `EDQUOT`, and `EFBIG` (the process's file size limit, `ulimit -f`).
     package static func isOutOfSpace(systemError: Int32) -> Bool { [28, 122, 27].contains(systemError) }
 
+    /// `SQLITE_IOERR_WRITE`, `SQLITE_IOERR_TRUNCATE`, a failed sync, or a file that there was no space to create.
+    var isFailedWrite: Bool {
+        extendedCode == 778 || extendedCode == 1546 || isFailedSync || SQLiteResult.isOutOfSpace(systemError: systemError)
+    }
+
     /// `SQLITE_IOERR_FSYNC` or `SQLITE_IOERR_DIR_FSYNC`.
     private var isFailedSync: Bool { extendedCode == 1034 || extendedCode == 1290 }
 

@@ -101,23 +101,14 @@ struct RestoreCommand: ParsableCommand {
     }
 
     private func member() throws -> Restore {
-        let peerURLs = try PeerURLs.parse(initialAdvertisePeerUrls)
+        let members = try RestoredMembership.ofFlags(
+            name: name, initialCluster: initialCluster, advertised: initialAdvertisePeerUrls)
         let token = initialClusterToken ?? (initialCluster == nil ? Restore.randomToken() : "etcd-cluster")
-        var member = Restore(name: name, peerURLs: peerURLs, token: token, indexBump: bump ?? 0)
+        var member = Restore(
+            name: initialCluster == nil ? name : name ?? "default", peerURLs: members.peerURLs,
+            otherMembers: members.otherMembers, token: token, indexBump: bump ?? 0)
         (member.skipsDigest, member.marksCompacted) = (skipHashCheck, markCompacted)
         member.isMembershipExplicit = singleMember || initialCluster != nil
-        guard let initialCluster else { return member }
-        let name = name ?? "default"
-        do {
-            let cluster = try InitialCluster(parsing: initialCluster)
-            try cluster.verify(name: name, advertised: initialAdvertisePeerUrls.map { try EndpointURL.list($0) }) { _ in nil }
-            member.otherMembers = Dictionary(cluster.members.map { ($0.name, $0.peerURLs.map(\.text)) }) { first, _ in first }
-        } catch let problem as InitialCluster.InitialClusterError {
-            throw ValidationError(problem.text)
-        } catch {
-            throw ValidationError("--initial-advertise-peer-urls: \(error)")
-        }
-        (member.name, member.peerURLs) = (name, member.otherMembers.removeValue(forKey: name))
         return member
     }
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Discovery
 import OperatorText
 import Presentation
 import Recovery
@@ -41,11 +42,15 @@ struct SalvageCommand: ParsableCommand {
 
     @OptionGroup var common: CommonOptions
 
-    func validate() throws { _ = try PeerURLs.parse(initialAdvertisePeerUrls) }
+    func validate() throws { _ = try peerURLs() }
+
+    private func peerURLs() throws -> [String]? {
+        try RestoredMembership.ofFlags(name: name, advertised: initialAdvertisePeerUrls).peerURLs
+    }
 
     func run() throws {
         var salvage = Salvage()
-        (salvage.name, salvage.peerURLs) = (name, try PeerURLs.parse(initialAdvertisePeerUrls))
+        (salvage.name, salvage.peerURLs) = (name, try peerURLs())
         (salvage.indexBump, salvage.mayDropAuth) = (bump, withoutAuth)
         let report = try salvage.run(source, into: into, progress: common.progressReporter())
         for notice in report.notices { Output.note(SafeText.escaped(notice.utf8)) }

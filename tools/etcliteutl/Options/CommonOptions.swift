@@ -1,4 +1,5 @@
 import ArgumentParser
+import Discovery
 import Recovery
 import StorageFiles
 
@@ -29,13 +30,11 @@ struct CommonOptions: ParsableArguments {
     }
 }
 
-/// Parses `--initial-advertise-peer-urls`.
-enum PeerURLs {
-    static func parse(_ list: String?) throws(ValidationError) -> [String]? {
-        guard let urls = list?.split(separator: ",").map(String.init) else { return nil }
-        guard !urls.isEmpty, urls.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") }) else {
-            throw ValidationError("--initial-advertise-peer-urls: URLs must begin with http:// or https://")
+extension RestoredMembership {
+    /// Like `init`, but throws a usage error.
+    static func ofFlags(name: String?, initialCluster: String? = nil, advertised: String?) throws(ValidationError) -> Self {
+        do { return try Self(name: name ?? "default", initialCluster: initialCluster, advertised: advertised) } catch {
+            throw ValidationError(error.text)
         }
-        return urls
     }
 }

@@ -85,7 +85,6 @@ struct ConnectionOptions: ParsableArguments {
             progress("verifying the backup", 0, nil)
             return try incoming.finish(stateHash: stateHash)
         } catch {
-            incoming.abandon()
             if let error = error as? StorageError { throw error }
             throw StorageError.failed("\(url.hostHeader): \(url.explain(error))")
         }

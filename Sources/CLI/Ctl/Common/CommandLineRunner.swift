@@ -48,7 +48,7 @@ struct CommandLineRunner: Sendable {
             context.console.err(SafeText.printable(failure.text))
             return failure.status
         } catch let error as StorageError {
-            context.console.errorLine(SafeText.printable("Error: \(error)"))
+            context.console.errorLine(SafeText.printable("Error: \(error.commandMessage)"))
             return 1
         } catch {
             context.console.errorLine("Error:  \(error)")

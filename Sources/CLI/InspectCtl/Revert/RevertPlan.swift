@@ -101,7 +101,7 @@ final class RevertPlan {
             }
             try writeLine(end)
             guard fflush(file) == 0, fsync(descriptor) == 0, let plan = try RevertPlan(path: path) else { throw failure() }
-            try FileOperations.synchronize(FileOperations.directoryOf(path))
+            try FileOperations.synchronizeName(of: path)
             return plan
         } catch {
             unlink(path)

@@ -68,6 +68,13 @@ extension EndpointURL {
         }
     }
 
+    /// Returns etcd's error message if a URL names no host to connect to.
+    package static func problem(advertising urls: [EndpointURL], flag: String) -> String? {
+        guard let url = urls.first(where: { $0.host.isEmpty && !$0.scheme.isSocketFile }) else { return nil }
+        let all = urls.map(\.text).joined(separator: ",")
+        return "--\(flag) \(GoFormat.quoted(all)) must be \"host:port\" (unexpected empty host (\(url.text)))"
+    }
+
     /// Returns etcd's error message, or nil if the URL is valid.
     package static func validationError(_ text: String) -> String? {
         do { _ = try EndpointURL(parsing: text) } catch { return error.text }

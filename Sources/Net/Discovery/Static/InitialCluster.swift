@@ -1,5 +1,6 @@
 import Codec
 import GoCompat
+import HTTPTransport
 import Members
 
 /// The members listed in `--initial-cluster`: `a=http://…,b=http://…`, with a name repeated for each of its URLs.
@@ -66,6 +67,13 @@ package struct InitialCluster: Equatable, Sendable {
         guard Set(all).count == all.count else {
             throw InitialClusterError(text: "initial cluster \(text) has duplicate url")
         }
+    }
+
+    /// The resolver for `verify`. Blocks.
+    @Sendable package static func resolve(_ host: String) -> String? {
+        // Go prefers IPv4 where it needs one address; the C library prefers IPv6.
+        let addresses = NameLookup.addresses(of: host).run()
+        return addresses.first { !$0.contains(":") } ?? addresses.first
     }
 
     /// Says which side lacks a URL. Like etcd, the last two messages print the advertised URLs on both sides.

@@ -1,12 +1,14 @@
 import HistoryStore
 import Logging
 import Recovery
+import ReplicaRuntime
 import StorageFiles
 
 /// `--initial-restore`: gives the founder of a cluster the data of a backup, an etcd snapshot or an archive.
 enum InitialRestore {
-    /// Clients of the earlier cluster may still run, and have seen later revisions. etcd recommends this much for Kubernetes.
-    private static let bump: UInt64 = 1_000_000_000
+    /// The Unix time in microseconds. The flag stays set, so earlier clusters may have started from the same source, and their
+    /// clients may still run. No archive need tell their revisions, but no cluster makes more than one in a microsecond.
+    private static var clockRevision: UInt64 { UInt64(clamping: WallClock.systemTime / 1000) }
 
     /// Replaces the open directory, which holds no member, and opens it again. After a crash it is still empty, or complete.
     static func run(_ configuration: ServerConfiguration, in directory: DataDirectory) throws(StorageError) {
@@ -17,25 +19,30 @@ enum InitialRestore {
         }
         let log = Logger(label: "auto-join")
         log.notice("restoring \(source)")
-        var member = Restore(
-            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text), token: Restore.randomToken(),
-            indexBump: bump)
-        member.marksCompacted = true
         try FileOperations.removeTree(work.path)
         let builder = try DirectoryBuilder(work.path)
-        let notices: [String]
+        let files = ArchiveSource(remote: nil, scratchPrefix: builder.scratch + "/files")
+        let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map { TimelineEnds(of: $0) }
+        var member = Restore(
+            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text), token: Restore.randomToken(),
+            indexBump: TimelineEnds.bumpStep)
+        member.minRevision = max(archived?.safeRevision ?? 0, clockRevision)
+        member.marksCompacted = true
+        // The other members join this one.
+        member.isMembershipExplicit = true
+        var notices = archived?.notices ?? []
         if FileOperations.isDirectory(source) {
             if let timelines = Archive(source)?.directories, timelines.count > 1 {
                 throw .rejected(
                     "\(source) has several timelines; compare them with etcliteutl status, and set --initial-restore to one of: "
                         + timelines.sorted().joined(separator: ", "))
             }
-            let plan = try ArchiveRestore(source, source: ArchiveSource(remote: nil, scratchPrefix: builder.scratch + "/files"))
-            notices = try plan.run(as: member, with: builder).notices + plan.notices
+            let plan = try ArchiveRestore(source, source: files)
+            notices += try plan.run(as: member, with: builder).notices + plan.notices
         } else {
-            notices = try member.run(source, with: builder).notices
+            notices += try member.run(source, with: builder).notices
         }
-        for notice in notices { log.warning("\(notice)") }
+        for notice in Set(notices).sorted() { log.warning("\(notice)") }
         try FoundingStage.provisional.record(in: work)
         try FileOperations.removeTree(directory.member)
         directory.unlock()

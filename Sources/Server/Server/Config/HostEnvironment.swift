@@ -1,5 +1,5 @@
+import Discovery
 import Glibc
-import HTTPTransport
 import NIOCore
 import StorageFiles
 
@@ -30,7 +30,7 @@ package struct HostEnvironment: Sendable {
     package var fileDescriptorLimit: @Sendable () -> UInt64
 
     package static let live = HostEnvironment(
-        readFile: System.readFile, list: System.list, mode: System.mode, resolve: System.resolve,
+        readFile: System.readFile, list: System.list, mode: System.mode, resolve: InitialCluster.resolve,
         isLocalAddress: System.isLocalAddress, defaultAddress: System.defaultAddress,
         fileDescriptorLimit: System.fileDescriptorLimit)
 
@@ -96,12 +96,6 @@ private enum System {
             if name != ".", name != ".." { names.append(name) }
         }
         return .names(names)
-    }
-
-    @Sendable static func resolve(_ host: String) -> String? {
-        // Go prefers IPv4 where it needs one address; the C library prefers IPv6.
-        let addresses = NameLookup.addresses(of: host).run()
-        return addresses.first { !$0.contains(":") } ?? addresses.first
     }
 
     @Sendable static func isLocalAddress(_ address: String) -> Bool {

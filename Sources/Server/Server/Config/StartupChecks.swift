@@ -1,3 +1,4 @@
+import Discovery
 import GoCompat
 import HistoryStore
 import PeerTransport
@@ -20,12 +21,7 @@ enum StartupChecks {
             }
         }
         for name in ["initial-advertise-peer-urls", "advertise-client-urls"] {
-            let urls = settings.urls(name)
-            if let url = urls.first(where: { $0.host.isEmpty && !$0.scheme.isSocketFile }) {
-                let all = urls.map(\.text).joined(separator: ",")
-                throw .verification(
-                    "--\(name) \(GoFormat.quoted(all)) must be \"host:port\" (unexpected empty host (\(url.text)))")
-            }
+            if let problem = EndpointURL.problem(advertising: settings.urls(name), flag: name) { throw .verification(problem) }
         }
         if ["initial-cluster", "discovery", "discovery-srv"].count(where: { settings.isGiven($0) }) > 1 {
             throw .verification(

@@ -488,6 +488,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Called on the event loop.
     private func handlePublished(_ clients: ClientLoops) {
+        replica?.warnIfAlone(configuration)
         if configuration.joinsAutomatically {
             replica?.warnOfMembers(missingFrom: listed)
             replica?.promoteSelf()

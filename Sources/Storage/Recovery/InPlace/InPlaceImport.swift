@@ -91,7 +91,7 @@ package final class InPlaceImport {
     /// Converts etcd's data as if this member were the source. Only a conversion finds everything that can reject one.
     private func convert(_ etcd: EtcdImport, in member: String) throws(StorageError) -> ImportVote.Contents {
         for name in FileOperations.names(in: member) where name.hasPrefix(Self.backupName) {
-            try FileOperations.remove(member + "/" + name)
+            try FileOperations.removeTree(member + "/" + name)
         }
         var etcd = etcd
         etcd.commitsWholeLog = true

@@ -55,42 +55,34 @@ package enum BackupFile {
     package static func write(
         to path: String, identity: Identity, _ makeCopy: (String) throws(StorageError) -> Void
     ) throws(StorageError) -> CopyManifest {
-        guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
-        let partial = path + ".partial"
-        try FileOperations.remove(partial)
-        do {
-            try makeCopy(partial)
-            Failpoint.hit("backup.copied")
-            let file = try Connection(partial, as: .scratch)
-            try ManifestDatabase.writeManifest(file, identity)
-            file.close()
-            return try verifyAndRename(partial, as: path)
-        } catch {
-            for suffix in ["", "-wal", "-shm"] { try? FileOperations.remove(partial + suffix) }
-            throw error
-        }
+        let staged = try StagedFile(for: path)
+        try makeCopy(staged.path)
+        Failpoint.hit("backup.copied")
+        let file = try Connection(staged.path, as: .scratch)
+        try ManifestDatabase.writeManifest(file, identity)
+        file.close()
+        return try publish(staged)
     }
 
-    /// Verifies a finished file and renames it to `path`.
+    /// Verifies and seals a finished file, and gives it its name.
     ///
-    /// - Parameters:
-    ///   - isReplacing: Whether to replace an existing file.
-    ///   - stateHash: The expected state hash; nil accepts the one in the manifest.
-    package static func verifyAndRename(
-        _ partial: String, as path: String, isReplacing: Bool = false, stateHash: String? = nil
-    ) throws(StorageError) -> CopyManifest {
-        let manifest = try verify(partial)
+    /// - Parameter stateHash: The expected state hash; nil accepts the one in the manifest.
+    package static func publish(_ staged: StagedFile, stateHash: String? = nil) throws(StorageError) -> CopyManifest {
+        let manifest = try verify(staged.path)
         guard stateHash == nil || stateHash == manifest.stateHash else {
-            throw .corrupted(file: path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
+            throw .corrupted(file: staged.path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
         }
-        try FileOperations.synchronize(partial)
+        try seal(staged.path)
         Failpoint.hit("backup.before-rename")
-        if isReplacing {
-            try FileOperations.rename(partial, to: path)
-        } else {
-            try FileOperations.renameWithoutReplacing(partial, to: path)
-        }
+        try staged.publish()
         return manifest
+    }
+
+    /// Makes a private, trusted copy read-only for other programs, whose `ANALYZE` or `VACUUM` would void its page checksums.
+    static func seal(_ path: String) throws(StorageError) {
+        let file = try Connection(path, as: .scratch)
+        defer { file.close() }
+        try file.seal()
     }
 
     /// Reads the manifest and verifies the file against it: SQLite's structure, the schema and the state hash.

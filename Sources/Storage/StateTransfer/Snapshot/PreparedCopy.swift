@@ -64,7 +64,7 @@ package struct PreparedCopy {
         if let stream { stream } else { try CopySource(consuming: partial) }
     }
 
-    /// Makes the copy a new, durable file at its path.
+    /// Makes the copy a new, sealed, durable file at its path.
     @discardableResult
     package func save() throws(StorageError) -> CopyManifest {
         defer { stream?.close() }
@@ -73,6 +73,7 @@ package struct PreparedCopy {
                 try StateCopy.requireFreeSpace(toCopy: Int(stream.size), of: database, in: FileOperations.directoryOf(path))
                 try stream.write(to: partial, isCancelled: cancellation.isCancelledAfterPause)
             }
+            try BackupFile.seal(partial)
             try FileOperations.synchronize(partial)
             Failpoint.hit("backup.before-rename")
             try FileOperations.renameWithoutReplacing(partial, to: path)

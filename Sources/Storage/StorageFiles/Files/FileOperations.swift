@@ -143,7 +143,19 @@ package enum FileOperations {
     package static func rename(_ old: String, to new: String) throws(StorageError) {
         let isDone = FileSystem.simulated?.rename(old, new) ?? (Glibc.rename(old, new) == 0)
         guard isDone else { throw makeError("cannot rename \(old) to \(new)", errno) }
-        try synchronize(directoryOf(new))
+        try synchronizeName(of: new)
+    }
+
+    /// Makes a new name durable by syncing its directory.
+    ///
+    /// A user who may only write to the directory, as to one of mode 0733, cannot sync it. The file itself is synced then, which
+    /// on a journaling file system commits its name too.
+    package static func synchronizeName(of path: String) throws(StorageError) {
+        let directory = directoryOf(path)
+        do { try synchronize(directory) } catch {
+            guard FileSystem.simulated == nil, access(directory, R_OK) != 0, errno == EACCES else { throw error }
+            try synchronize(path)
+        }
     }
 
     /// Calls fsync on a file or directory. A failure is never retried.
@@ -304,7 +316,7 @@ package enum FileOperations {
             let code = errno
             guard isDirectory(path) else { throw makeError("cannot create the directory \(path)", code) }
         }
-        try synchronize(parent)
+        try synchronizeName(of: path)
     }
 
     /// Reads the first 4 KiB of a file; nil if that fails.

@@ -20,7 +20,7 @@ enum BackupCommand {
                     source, into: target, walDirectory: walDirectory,
                     progress: ProgressPrinter.report)
         } catch let error as StorageError {
-            throw CommandError(lines: error.description)
+            throw CommandError(lines: error.commandMessage)
         } catch let failure as ClusterError {
             throw CommandError(failure, status: CommandError.serverError)
         }

@@ -1,7 +1,6 @@
 import Discovery
 import EtcdFormats
 import EtcdProto
-import Glibc
 import GoCompat
 import Recovery
 import StorageFiles
@@ -39,14 +38,12 @@ extension V3 {
             } catch let failure as CallError {
                 throw saveError(failure.description)
             } catch let error as StorageError {
-                throw saveError(error.description)
+                throw saveError(error.commandMessage)
             }
             invocation.console.line("Snapshot saved at \(path)")
         }
 
-        private static func saveError(code: Int32? = nil, _ text: String) -> CommandError {
-            CommandError(v3: code.map { "\(text) (\(FileOperations.errorText($0)))" } ?? text, status: CommandError.interrupted)
-        }
+        private static func saveError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.interrupted) }
 
         private static let sqliteMagic = Array("SQLite format 3\0".utf8)
 
@@ -56,50 +53,38 @@ extension V3 {
             /// Bytes not yet written, because the last 32 may be the digest.
             private var buffered: [UInt8] = []
             private var backup: IncomingBackup?
-            /// The partial file of an etcd snapshot.
-            private var file: Int32?
+            private var etcdSnapshot: StagedFile?
 
             init(_ path: String) { self.path = path }
-
-            deinit {
-                guard let file else { return }
-                close(file)
-                unlink(path + ".part")
-            }
 
             func append(_ bytes: [UInt8]) throws {
                 buffered += bytes
                 guard buffered.count > digestBytes else { return }
-                if backup == nil, file == nil { try create() }
+                if backup == nil, etcdSnapshot == nil { try create() }
                 let ready = buffered.count - digestBytes
                 try store(Array(buffered[..<ready]))
                 buffered.removeFirst(ready)
             }
 
+            /// As in etcdctl, an existing file is replaced, but only once the new one is complete.
             private func create() throws {
                 if buffered.starts(with: sqliteMagic) {
-                    // As in etcdctl, an existing file is replaced, but only once the new one is complete.
                     backup = try IncomingBackup(to: path, isReplacing: true)
                 } else {
-                    // A file left by an earlier attempt may have wider permissions.
-                    unlink(path + ".part")
-                    let descriptor = open(path + ".part", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-                    guard descriptor >= 0 else { throw saveError(code: errno, "could not open \(path).part") }
-                    file = descriptor
+                    etcdSnapshot = try StagedFile(for: path, isReplacing: true)
+                    try etcdSnapshot?.create()
                 }
             }
 
             private func store(_ bytes: [UInt8]) throws {
-                if let backup { return try backup.append(bytes) }
-                guard let file else { return }
-                let code = Descriptor.write(bytes, to: file)
-                guard code == 0 else { throw saveError(code: code, "could not write \(path).part") }
+                try backup?.append(bytes)
+                try etcdSnapshot?.append(bytes)
             }
 
             /// The download is about to replace what may be the last good snapshot.
-            private func verifyDigest(of file: Int32) throws {
-                var problem: String? = lseek(file, 0, SEEK_END) % 512 == 0 ? "sha256 checksum not found" : nil
-                do { try SnapshotDigest.verify(path + ".part") } catch { problem = "\(error)" }
+            private func verifyDigest(of file: String) throws {
+                var problem: String? = (FileOperations.size(file) ?? 0) % 512 == 0 ? "sha256 checksum not found" : nil
+                do { try SnapshotDigest.verify(file) } catch { problem = "\(error)" }
                 guard let problem else { return }
                 throw saveError("\(problem); \(path) is unchanged, so try again")
             }
@@ -108,13 +93,11 @@ extension V3 {
                 // An etclite backup has its own checksums. An etcd snapshot needs the digest to be restored.
                 if let backup {
                     _ = try backup.finish()
-                } else if let file {
+                } else if let etcdSnapshot {
                     try store(buffered)
-                    guard fsync(file) == 0 else { throw saveError(code: errno, "could not sync \(path).part") }
-                    try verifyDigest(of: file)
-                    try FileOperations.rename(path + ".part", to: path)
-                    close(file)
-                    self.file = nil
+                    try etcdSnapshot.endAppending()
+                    try verifyDigest(of: etcdSnapshot.path)
+                    try etcdSnapshot.publish()
                 } else {
                     throw saveError("the server sent only \(buffered.count) bytes, which is too short for a snapshot")
                 }
@@ -146,16 +129,18 @@ extension V3 {
             let path = try invocation.singleArgument("snapshot restore requires exactly one argument")
             let flags = invocation.flags
             let name = flags.string("name")
-            let urls = flags.string("initial-advertise-peer-urls").split(separator: ",").map(String.init)
-            let others =
-                flags.given.contains("initial-cluster")
-                ? try parseOtherMembers(
-                    in: flags.string("initial-cluster"), excluding: name, flags.string("initial-advertise-peer-urls")) : [:]
+            let members: RestoredMembership
+            do throws(InitialCluster.InitialClusterError) {
+                members = try RestoredMembership(
+                    name: name, initialCluster: flags.given.contains("initial-cluster") ? flags.string("initial-cluster") : nil,
+                    advertised: flags.string("initial-advertise-peer-urls"))
+            } catch { throw CommandError(v3: error.text) }
+            let urls = members.peerURLs ?? []
             guard let revisionBump = UInt64(flags.string("bump-revision")) else {
                 throw CommandError(v3: "--bump-revision: \(flags.string("bump-revision")) is not a non-negative integer")
             }
             var plan = Restore(
-                name: name, peerURLs: urls, otherMembers: others, token: flags.string("initial-cluster-token"),
+                name: name, peerURLs: urls, otherMembers: members.otherMembers, token: flags.string("initial-cluster-token"),
                 indexBump: revisionBump)
             plan.marksCompacted = flags.bool("mark-compacted")
             plan.walDirectory = flags.optionalString("wal-dir")
@@ -180,23 +165,6 @@ extension V3 {
             )
             invocation.console.errorLine(
                 "added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)")
-        }
-
-        /// Returns the other members in `--initial-cluster`, after the checks that the server runs at startup. Without them, a
-        /// wrong URL would show only when the members fail to connect.
-        private static func parseOtherMembers(in text: String, excluding name: String, _ urls: String) throws(CommandError)
-            -> [String: [String]]
-        {
-            do {
-                let cluster = try InitialCluster(parsing: text)
-                try cluster.verify(name: name, advertised: EndpointURL.list(urls)) { _ in nil }
-                let others = cluster.members.filter { $0.name != name }.map { ($0.name, $0.peerURLs.map(\.text)) }
-                return Dictionary(others) { first, _ in first }
-            } catch let problem as InitialCluster.InitialClusterError {
-                throw CommandError(v3: problem.text)
-            } catch {
-                throw CommandError(v3: "--initial-advertise-peer-urls: \(error)")
-            }
         }
     }
 }
