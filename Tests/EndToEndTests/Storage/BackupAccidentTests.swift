@@ -162,7 +162,7 @@ struct BackupAccidentTests {
         let ahead = ["restore", testDir("backup.db"), "--data-dir", testDir("ahead"), "--bump-revision", "\(2 * seen)"]
         try #require(try Run(Program.offlineTool, ahead).succeeded)
         try live(in: "ahead", archiving)
-        try live(in: "timeline", ["--initial-restore", timeline])
         try live(in: "file-with-archive", ["--initial-restore", testDir("backup.db")] + archiving)
+        try live(in: "timeline", ["--initial-restore", timeline])
     }
 }
