@@ -24,6 +24,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var run: UInt64 = 1000
     var isBacklogged = false
     var capacityBytes: UInt64?
+    var capBytes: UInt64?
+    var isExemptFromCap = false
     var wasShortOfSpace = false
     private(set) var flushLimit: Index = 0
     private(set) var flushStall: Unavailable?
@@ -117,6 +119,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var divergenceMarker: String { "diverged" }
     var stateBytes: Int { 0 }
     var maxSnapshotBytes: UInt64?
+    func exemptIfNearCap() { isExemptFromCap = true }
+    func makeRoom(forSnapshot bytes: UInt64) {}
     func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
     { Handle() }

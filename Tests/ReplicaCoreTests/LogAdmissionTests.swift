@@ -49,6 +49,24 @@ struct LogAdmissionTests {
         #expect(try rejection(of: .operation(Self.put), 10, on: leader, in: &cluster) == nil)
     }
 
+    @Test func leaderCountsUnappliedEntriesAgainstTheQuota() {
+        var cluster = Cluster(3)
+        let leader = cluster.elect()
+        cluster.members[leader].machine.setQuotaRoom(bytes: 2500)
+        let value = [UInt8](repeating: 1, count: 1000)
+        let delete = CommandCodec.encode(Command(.delete, TreePath("/k")), time: 1, client: [], request: 5)
+        cluster.handle(leader, .proposed([Cluster.set(1, value: value)]))
+        cluster.handle(leader, .proposed((2...4).map { Cluster.set($0, value: value) } + [delete]))
+        cluster.run { $0.isApplied(1...5) }
+        let rejected = cluster.committed.values.filter { $0.payload.kind == EntryKind.empty.rawValue && $0.payload.request > 0 }
+        #expect(rejected.map(\.payload.request).sorted() == [3, 4])
+
+        // The applied entries no longer count.
+        cluster.handle(leader, .proposed([Cluster.set(6, value: value)]))
+        cluster.run { $0.isApplied([6]) }
+        #expect(cluster.committed.values.contains { $0.payload.request == 6 && $0.payload.kind == EntryKind.keys.rawValue })
+    }
+
     @Test func noSpaceAlarmRejectsV2WritesButNotDeletes() {
         let delete = CommandCodec.encode(Command(.delete, TreePath("/k")), time: 1, client: [], request: 2)
         #expect(AlarmRejection.entry(for: Cluster.set(1), under: [.noSpace]).kind == EntryKind.empty.rawValue)

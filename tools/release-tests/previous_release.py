@@ -1,4 +1,7 @@
-"""Runs the previous release beside this one. two_builds.py describes the arguments. Needs a mount namespace of its own."""
+"""Runs the previous release beside this one. two_builds.py describes the arguments. Needs a mount namespace of its own.
+
+Further arguments name the scenarios to run; the default is all.
+"""
 
 import base64
 import itertools
@@ -7,10 +10,11 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import time
 
-from two_builds import (NEW, OLD, PASSWORD, SHORT_LOG, WORK, Load, LoadedCluster, Unavailable, cleanup, encode, expect_keys,
-                        make_leader, query, restore, run, start_cluster, step, wait)
+from two_builds import (NEW, OLD, PASSWORD, SHORT_LOG, WORK, Load, LoadedCluster, Member, Unavailable, cleanup, encode,
+                        expect_keys, initial_cluster, make_leader, query, restore, run, start_cluster, step, wait)
 
 AS_ROOT = ["--user", f"root:{PASSWORD}"]
 
@@ -197,13 +201,99 @@ def lost_volume():
         expect_keys(member, load.acknowledged)
 
 
+def mount_volume(name, mebibytes):
+    (WORK / name).mkdir()
+    run("mount", "-t", "tmpfs", "-o", f"size={mebibytes}M,mode=700", "volume", WORK / name)
+    cleanup.callback(run, "umount", WORK / name)
+
+
+class LargeStore:
+    """Three members of the old build, whose store is too large for the default quota of the new one."""
+
+    VOLUME_MIB = 128
+
+    def __init__(self, prefix):
+        names = [f"{prefix}-{letter}" for letter in "abc"]
+        for name in names:
+            mount_volume(name, self.VOLUME_MIB)
+        self.members = start_cluster(dict.fromkeys(names, OLD))
+        self.logs = f"{prefix}-*.log"
+
+    def fill(self, percent):
+        member = self.members[-1]
+        while int(member.status()["dbSizeInUse"]) < (self.VOLUME_MIB << 20) * percent / 100:
+            wait("a write", lambda: member.put(f"fill/{time.time()}", "v" * 250_000))
+
+    def upgrade(self, member):
+        member.stop()
+        # Once a member has been silent for a request timeout, the lower report of the other two is their quota.
+        time.sleep(9)
+        member.start(NEW)
+        self.expect_no_alarm()
+
+    def replace(self, lost):
+        helper = self.members[-1]
+        identity = lost.status()["header"]["member_id"]
+        lost.stop(signal.SIGKILL)
+        wait("the removal", lambda: helper.call("/v3/cluster/member/remove", {"ID": identity}))
+        new = Member(lost.name + "-new")
+        mount_volume(new.name, self.VOLUME_MIB)
+        self.members[self.members.index(lost)] = new
+        wait("the addition", lambda: helper.call("/v3/cluster/member/add", {"peerURLs": [new.peer_url]}))
+        new.flags = [*initial_cluster(self.members), "--initial-cluster-state", "existing"]
+        time.sleep(1)
+        new.start(NEW)
+        self.expect_no_alarm()
+
+    def expect_no_alarm(self):
+        for member in self.members:
+            wait("a write", lambda: member.put("/key", "value"))
+            assert not member.alarms()
+        for log in WORK.glob(self.logs):
+            assert "NOSPACE" not in log.read_text(), f"see {log}"
+
+    def expect_old_quota(self):
+        for member in self.members:
+            wait(f"the warning of {member.name}", lambda: "keeps the quota of release 1.1" in member.log.read_text())
+        self.fill(63)
+        self.expect_no_alarm()
+
+
+def upgrade_large_store(percent):
+    step(f"volumes that are {percent} % full are upgraded, and two are replaced, without an alarm")
+    cluster = LargeStore(f"full{percent}")
+    cluster.fill(percent)
+    for member in cluster.members:
+        cluster.upgrade(member)
+    for member in cluster.members[:2]:
+        cluster.replace(member)
+    cluster.expect_old_quota()
+
+
+def volumes_39_percent_full():
+    upgrade_large_store(39)
+
+
+def volumes_60_percent_full():
+    upgrade_large_store(60)
+
+
+def store_grows_during_upgrade():
+    step("old members let the store outgrow the quota of a new one, without an alarm")
+    cluster = LargeStore("growing")
+    first, *others = cluster.members
+    cluster.upgrade(first)
+    cluster.fill(45)
+    for member in others:
+        cluster.upgrade(member)
+    cluster.expect_old_quota()
+
+
 def full_store():
     step("a mixed cluster that fills its volumes can be emptied, also after a rollback")
     programs = {"m": NEW, "n": NEW, "o": OLD}
     for name in programs:
-        (WORK / name).mkdir()
-        run("mount", "-t", "tmpfs", "-o", "size=128M,mode=700", "volume", WORK / name)
-        cleanup.callback(run, "umount", WORK / name)
+        mount_volume(name, 128)
     members = first, second, old = start_cluster(programs)
     make_leader(old, members)
     keys = (f"fill/{number}" for number in itertools.count())
@@ -230,7 +320,12 @@ def full_store():
         wait("a write", lambda: member.put("/key", "value"))
 
 
-for scenario in (rolling, snapshots, unflushed_writes, legacy_rules, lost_volume, full_store):
+SCENARIOS = {scenario.__name__: scenario for scenario in (
+    rolling, snapshots, unflushed_writes, legacy_rules, lost_volume, full_store, volumes_39_percent_full, volumes_60_percent_full,
+    store_grows_during_upgrade)}
+if unknown := set(sys.argv[4:]) - set(SCENARIOS):
+    sys.exit(f"no scenario is named {', '.join(sorted(unknown))}; choose from: {', '.join(SCENARIOS)}")
+for selected in sys.argv[4:] or SCENARIOS:
     with cleanup:
-        scenario()
+        SCENARIOS[selected]()
 step("passed")

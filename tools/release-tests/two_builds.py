@@ -19,7 +19,7 @@ import threading
 import time
 from pathlib import Path
 
-OLD, NEW, WORK = (Path(argument) for argument in sys.argv[1:])
+OLD, NEW, WORK = (Path(argument) for argument in sys.argv[1:4])
 PASSWORD = "secret"
 SHORT_LOG = ["--snapshot-count=100", "--snapshot-catchup-entries=100"]
 cleanup = contextlib.ExitStack()

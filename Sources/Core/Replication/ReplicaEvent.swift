@@ -107,6 +107,8 @@ package struct ReplicaEffects: Sendable {
     package var readsFailed: [UInt64] = []
     /// Requests that were rejected because the proposal queue is full. They will never be proposed.
     package var rejected: [UInt64] = []
+    /// The size of the largest write that this leader has rejected because of the quota. The caller raises the alarm.
+    package var bytesOverQuota: Int?
     /// Members that need a snapshot. The caller reports exactly one `snapshotSent` for each.
     package var sendSnapshot: [MemberID] = []
     /// Replace the log and the state database with the received snapshot, after all persist requests issued so far. Then report

@@ -60,6 +60,7 @@ extension ReplicaMachine {
             cache.truncate(from: index)
             changes.recordTruncation(from: index)
             alarms.recordTruncation(from: index)
+            quota.recordTruncation(from: index)
         }
         var entries: [LogEntry] = []
         entries.reserveCapacity(batch.entries.count)
@@ -69,6 +70,7 @@ extension ReplicaMachine {
                 changes.recordAppend(header.position.index)
                 alarms.recordAppend(payload, at: header.position.index)
             }
+            quota.recordAppend(payload, at: header.position.index)
             entries.append(LogEntry(index: header.position.index, term: header.position.term, payload: payload))
         }
         for entry in entries { cache.append(entry.payload, at: entry.index) }

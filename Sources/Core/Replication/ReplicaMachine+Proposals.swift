@@ -32,6 +32,7 @@ extension ReplicaMachine {
         guard cache.bytes < settings.maxCacheBytes + settings.maxUncommittedBytes else { return false }
         let changes = [ConfigurationChange?](repeating: nil, count: payloads.count)
         var allowed = alarms.enforce(on: payloads)
+        let rejectedBytes = quota.enforce(on: &allowed)
         // The clock that ends a TTL also starts it. That of the member which received the request may be behind.
         for slot in allowed.indices where CommandCodec.hasTTL(allowed[slot]) {
             guard let clock else { return false }
@@ -40,6 +41,7 @@ extension ReplicaMachine {
             self.clock?.time = Int64(clamping: Int128(clock.time) + 1)
         }
         guard let first = step(.proposed(changes), .proposals(allowed), into: &effects) else { return false }
+        if let rejectedBytes { effects.bytesOverQuota = max(effects.bytesOverQuota ?? 0, rejectedBytes) }
         if isLocal { forwards.recordAppended(payloads, at: first, term: core.term) }
         return true
     }

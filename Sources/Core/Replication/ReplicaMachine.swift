@@ -47,6 +47,7 @@ package struct ReplicaMachine: Sendable {
     var reads = ReadIndexQueue()
     var leadershipChecks = LeadershipChecks()
     var alarms: LogAlarms
+    var quota = LogQuota()
     private var diskSpace = DiskSpace.free
 
     /// - Parameters:
@@ -124,6 +125,9 @@ package struct ReplicaMachine: Sendable {
         updateCachedProperties()
     }
 
+    /// Sets the bytes by which the applied state may grow. Call it before each `applied` event, and when the quota changes.
+    package mutating func setQuotaRoom(bytes: Int) { quota.roomBytes = bytes }
+
     private mutating func updateCachedProperties() {
         isSingleVoter = core.isSingleVoter
         wantsAppliedRequests = forwards.sent.count > 0
@@ -177,6 +181,7 @@ package struct ReplicaMachine: Sendable {
     ) {
         if let members { self.members = members }
         alarms.recordApplied(upTo: position.index, members: members)
+        quota.recordApplied(upTo: position.index)
         forwards.sent.markApplied(requests)
         guard position.index > applied.index else { return }
         applied = position
@@ -195,6 +200,7 @@ package struct ReplicaMachine: Sendable {
         cache.reset(next: core.last.index.next)
         changes.recordSnapshot(position.index)
         alarms = LogAlarms(members: self.members, unapplied: [])
+        quota.recordTruncation(from: 0)
         comparison.forgetOwnDigests()
         forwards.forgetInFlight()
         policy.snapshotInstalled(position.index)

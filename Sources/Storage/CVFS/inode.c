@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 
 #include "vfs.h"
 
@@ -18,4 +19,10 @@ int etclite_inode(const char *path, unsigned long long *inode) {
     if (stat(path, &status) != 0) return errno;
     *inode = status.st_ino;
     return 0;
+}
+
+int etclite_is_on_ext4(const char *path) {
+    struct statfs status;
+    /* EXT4_SUPER_MAGIC in statfs(2). */
+    return statfs(path, &status) == 0 && status.f_type == 0xef53;
 }

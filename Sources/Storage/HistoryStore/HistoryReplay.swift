@@ -144,7 +144,9 @@ package struct HistoryReplay {
         case .empty: try FileOperations.createPrivateFile(path)
         case .base(let base):
             progress?("verifying \(base.path)", 0, nil)
-            _ = try base.read { (plain) throws(StorageError) in try BackupFile.unpack(plain, to: path, cancellation) }
+            _ = try base.read { (plain) throws(StorageError) in
+                try BackupFile.unpack(plain, to: path, isTemporary: base.file.isCompressed, cancellation)
+            }
         case .storedState: if let stored { try StateCopy.make(of: stored.directory, to: path) }
         }
         let store = try StateWriter.building(path, maxV2Events: stored?.state.maxV2Events)

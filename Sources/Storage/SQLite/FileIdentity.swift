@@ -8,4 +8,7 @@ package enum FileIdentity {
         let code = etclite_inode(path, &number)
         return (UInt64(number), code)
     }
+
+    /// Whether `path` is on ext2, ext3 or ext4.
+    package static func isOnExt4(_ path: String) -> Bool { etclite_is_on_ext4(path) != 0 }
 }

@@ -30,6 +30,8 @@ package final class StateWriter {
     private var backlog = CheckpointBacklog()
     /// Changed by `setBudget`.
     package internal(set) var budget = SpaceBudget.unlimited
+    /// Stored by each flush. Nil leaves the stored one to become outdated, as release 1.1 does.
+    package var quotaRecord: QuotaRecord?
     /// The frame at which a reader blocked the last checkpoint.
     private var blockedAtFrame: Int?
     /// The earlier states of the main file that transfers are reading.
@@ -124,6 +126,7 @@ package final class StateWriter {
         leasesChecksum = opened.leases.checksum
         (members, access) = (try stored.members(), try stored.access())
         checksum = StateChecksum(members, access)
+        quotaRecord = try QuotaRecord.read(from: connection)
         frames = connection.countFrames()
         durable = .origin
         // Checkpoint once at start-up, so that `durable` is known.
@@ -131,6 +134,15 @@ package final class StateWriter {
         do {
             if try checkpoint(.passive).isComplete { durable = state.applied }
         } catch .diskFull {} catch { throw error }
+    }
+
+    /// Decides whether the store that a member has just opened is exempt from the default quota's cap.
+    ///
+    /// - Parameter capBytes: Nil if the member has no such cap.
+    package func assessQuota(capBytes: Int?) throws(StorageError) {
+        let (bytes, isRestored) = (try connection.bytesInUse(), try stored.timeline() == Timeline.unassigned)
+        let earlier = quotaRecord
+        quotaRecord = capBytes.map { QuotaRecord(after: earlier, bytes: bytes, capBytes: $0, isRestored: isRestored) }
     }
 
     /// The leases that were read when the file was opened, so that `StateMachine` need not read them again.
@@ -182,6 +194,7 @@ package final class StateWriter {
             if let changes { try mvcc.write(changes) }
             try saveState.bind(12, buffer.timeline.map { Int64($0) })
             try put(newState, next, leases: changes?.leasesChecksum ?? leasesChecksum)
+            try quotaRecord?.write(to: connection, format: newState.format)
             Failpoint.hit("tree.write.before-commit")
         }
         Failpoint.hit("tree.write.after-commit")

@@ -59,6 +59,8 @@ package struct WorkerSettings {
     /// `HistorySettings.flushDelay`, and the size from which a buffer is not delayed.
     package var flushDelay = HistorySettings().flushDelay
     package var maxDelayedBytes = Int.max
+    /// `SpaceBudget.capBytes` at the start; nil if the operator has set the quota, or the volume's size is unknown.
+    package var capBytes: Int?
     /// The payload that may wait to be applied.
     package var maxQueuedBytes = 32 << 20
     /// The loop handles each batch of applied entries without yielding.

@@ -44,6 +44,25 @@ struct SmallDiskTests {
         #expect(try client.put("/after", "1") != nil)
     }
 
+    @Test func deletionOfShortKeysNeedsOnlyTheirSpace() throws {
+        let testDir = try TestDirectory()
+        let disk = try SmallDisk.mount(testDir("disk"), megabytes: 26)
+        let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"] + SmallDisk.withoutQuota)
+        let client = V3JSONClient(port: server.port)
+        for start in stride(from: 0, to: 10_000, by: 125) {
+            let puts = (start..<start + 125).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)")]] }
+            try #require(try client.call("kv/txn", ["success": puts]) != nil)
+        }
+        try server.stop()
+        try disk.fill("filler", blocks: [1 << 20])
+        try Files.truncate(disk.path + "/filler", to: Files.size(disk.path + "/filler") - 4 << 20)
+        try server.restart()
+        let all = ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")]
+        #expect(try V3JSONClient(port: server.port).call("kv/deleterange", all)?["deleted"] as? String == "10000")
+        let tree = server.directory + "/member/tree.db"
+        #expect(try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM newest").text == "0\n" }, "\(server.log)")
+    }
+
     @Test("A scratch directory that is too small is not reported as a corrupt backup")
     func verifyDoesNotBlameBackupForFullScratchDisk() throws {
         let testDir = try TestDirectory()
@@ -67,8 +86,10 @@ struct SmallDiskTests {
             let disk = try SmallDisk.mount(testDir("disk-" + name), megabytes: 64)
             disks[name] = disk
         }
+        // The store and its write buffers come close to the default quota, whose alarm would hide a disk that fills up.
+        let flags = ["--v2-max-events", "10"] + SmallDisk.withoutQuota
         let cluster = try LocalCluster(
-            ["a", "b", "c"], in: testDir, flags: ["--v2-max-events", "10"], directories: disks.mapValues { $0.path + "/data" })
+            ["a", "b", "c"], in: testDir, flags: flags, directories: disks.mapValues { $0.path + "/data" })
         try cluster.start()
         let leader = try cluster.leader()
         let full = try #require(cluster.members.first { $0 !== leader })

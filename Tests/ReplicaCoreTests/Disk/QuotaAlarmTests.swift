@@ -67,6 +67,33 @@ struct QuotaAlarmTests {
         #expect(capacities.quota(in: configuration, heardSince: 30) == nil)
     }
 
+    @Test(arguments: [1, 0xfff, 1 << 30] as [UInt64])
+    func onlyAQuorumWithoutACapCanOutgrowTheOthers(bytes: UInt64) {
+        var capacities = DiskCapacities(at: 0)
+        let configuration = Configuration(voters: [1, 2, 3].map { MemberID($0) })
+        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: false), of: MemberID(1), at: 0)
+        #expect(!capacities.isQuorumWithoutCap(in: configuration))
+        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: true), of: MemberID(2), at: 0)
+        #expect(!capacities.isQuorumWithoutCap(in: configuration))
+        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: false), of: MemberID(3), at: 0)
+        #expect(capacities.isQuorumWithoutCap(in: configuration))
+    }
+
+    @Test func memberReportsItsCapOnceItHasAStateUnlessTheOthersHaveOutgrownIt() {
+        let host = FakeHost()
+        let replica = host.makeReplica(voters: 3) { $0.derivesQuota = true }
+        host.capacityBytes = 87 << 20
+        host.capBytes = 40 << 20
+        #expect(replica.alarms.reportedCapacity >> 20 == 87)
+        replica.raft.applied = LogPosition(index: 1, term: 1)
+        replica.alarms.recordCapacity(87 << 20, of: MemberID(2))
+        replica.alarms.updateQuota()
+        #expect(replica.alarms.reportedCapacity >> 20 == 40)
+        replica.alarms.recordCapacity(87 << 20, of: MemberID(3))
+        replica.alarms.updateQuota()
+        #expect(replica.alarms.reportedCapacity >> 20 == 87)
+    }
+
     @Test("Without a quota, the alarm is never changed")
     func zeroQuotaNeverChangesAlarm() {
         var quota = Quota(maxBytes: 0, isStrict: false)

@@ -73,6 +73,8 @@ package enum ReplicaLogEvent: Sendable {
     case returnedToService
     /// This member proposes the NOSPACE alarm, at a quota that the disks have set.
     case storeFillsDisks(quotaBytes: UInt64)
+    /// The store keeps the quota of release 1.1, although it can be emptied safely only up to this size.
+    case storeExemptFromCap(capBytes: UInt64)
     case lagging
     case unheard
     /// This member does its job again.

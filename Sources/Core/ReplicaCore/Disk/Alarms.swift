@@ -9,6 +9,7 @@ package final class Alarms: ReplicaComponent {
     private var capacities: DiskCapacities
     /// Whether one of `quotaAlarms` was raised at the last look.
     private var wasRaised = false
+    private var hasLoggedExemption = false
 
     init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
         self.context = context
@@ -25,13 +26,33 @@ package final class Alarms: ReplicaComponent {
 
     func recordCapacity(_ bytes: UInt64, of member: MemberID) { capacities.record(bytes, of: member, at: timers.monotonic) }
 
+    /// This member's `HealthReport.capacityBytes`. See docs/architecture/quota.md.
+    var reportedCapacity: UInt64 {
+        guard let capacity = files.capacityBytes else { return 0 }
+        guard isDerived, !files.isExemptFromCap, let cap = files.capBytes else {
+            return DiskCapacities.report(bytes: capacity, hasCap: false)
+        }
+        // A new member learns from its snapshot whether the store is exempt.
+        return DiskCapacities.report(bytes: raft.applied.index == 0 ? capacity : min(capacity, cap), hasCap: true)
+    }
+
     func updateQuota() {
         guard isDerived else { return }
-        recordCapacity(files.capacityBytes ?? 0, of: context.id)
+        if capacities.isQuorumWithoutCap(in: raft.configuration) { files.exemptIfNearCap() }
+        if files.isExemptFromCap, let cap = files.capBytes, !exchange(&hasLoggedExemption, with: true) {
+            logEvent(.storeExemptFromCap(capBytes: cap))
+        }
+        recordCapacity(reportedCapacity, of: context.id)
         // The restart of a member does not change the quota.
         let time = timers.monotonic - context.requestTimeout
         quota.maxBytes = capacities.quota(in: raft.configuration, heardSince: time) ?? quota.maxBytes
     }
+
+    /// Tells the machine how far the applied state may grow, which it enforces while it leads.
+    func updateRoom() { raft.setQuotaRoom(bytes: quota.roomBytes(inUse: stateQueue.storeBytes.inUse)) }
+
+    /// Records a write that the machine has rejected. The next tick raises the alarm.
+    func recordRejection(bytes: Int) { quota.recordRejection(bytes: bytes) }
 
     /// Returns false, and raises the NOSPACE alarm, if the store would exceed the quota.
     ///

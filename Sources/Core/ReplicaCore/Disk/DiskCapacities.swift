@@ -2,15 +2,31 @@ import Raft
 
 /// The size of the largest store that each member's disk allows, from which the quota is derived if the operator sets none.
 struct DiskCapacities {
-    private var reports: [MemberID: (bytes: UInt64, time: Int64)] = [:]
+    private var reports: [MemberID: (bytes: UInt64, hasCap: Bool, time: Int64)] = [:]
     private let start: Int64
+
+    /// The low bits of a report tell that its sender has a cap. Release 1.1 rejects a further flag or field, and these bits change
+    /// the quota that it derives by less than a page.
+    private static let capMark: UInt64 = 0xfff
+
+    /// The number that a member reports.
+    ///
+    /// - Parameter hasCap: False for a member that lets the store grow as release 1.1 does.
+    static func report(bytes: UInt64, hasCap: Bool) -> UInt64 {
+        hasCap ? bytes | capMark : bytes & capMark == capMark ? bytes - 1 : bytes
+    }
 
     /// Times are monotonic nanoseconds.
     init(at now: Int64) { start = now }
 
     /// - Parameter capacity: 0 if it is unknown, which counts as large enough.
     mutating func record(_ capacity: UInt64, of member: MemberID, at now: Int64) {
-        reports[member] = (capacity > 0 ? capacity : .max, now)
+        reports[member] = (capacity > 0 ? capacity : .max, capacity & Self.capMark == Self.capMark, now)
+    }
+
+    /// Whether the voters that have reported no cap are a quorum, which can let the store outgrow the caps of the others.
+    func isQuorumWithoutCap(in configuration: Configuration) -> Bool {
+        configuration.voters.count { reports[$0]?.hasCap == false } >= configuration.quorum
     }
 
     /// The largest size that a quorum of the running voters can hold, so that a small or full disk stops no write unless it is
@@ -18,7 +34,9 @@ struct DiskCapacities {
     ///
     /// - Parameter time: A member that has been silent since then is down.
     func quota(in configuration: Configuration, heardSince time: Int64) -> UInt64? {
-        let running = configuration.voters.map { reports[$0] ?? (bytes: .max, time: start) }.filter { $0.time >= time }
+        let running = configuration.voters.map { reports[$0] ?? (bytes: .max, hasCap: false, time: start) }.filter {
+            $0.time >= time
+        }
         return running.map(\.bytes).sorted(by: >).dropFirst(configuration.quorum - 1).first
     }
 }

@@ -66,7 +66,7 @@ final class HealthMonitor: ReplicaComponent {
         for peer in raft.configuration.voters + raft.configuration.learners where peer != context.id && network.isConnected(peer)
         {
             var report = check.report(for: peer, isServing: isServing, canWriteLog: disk.logStall == nil)
-            report.capacityBytes = files.capacityBytes ?? 0
+            report.capacityBytes = alarms.reportedCapacity
             network.send(.health(from: context.id, to: peer, report))
         }
         files.refresh(createsBallast: disk.shouldCheckBallast(at: now))

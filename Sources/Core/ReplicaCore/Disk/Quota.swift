@@ -23,9 +23,17 @@ struct Quota {
     /// Whether `bytes` more fit in the quota. As in etcd, every rejection raises the alarm.
     mutating func mayGrow(by bytes: Int, inUse: UInt64) -> Bool {
         let fits = inUse + UInt64(max(0, bytes)) <= maxBytes
-        if !fits { (hasRejected, rejectedBytes) = (true, max(rejectedBytes, UInt64(max(0, bytes)))) }
+        if !fits { recordRejection(bytes: bytes) }
         return fits
     }
+
+    mutating func recordRejection(bytes: Int) {
+        hasRejected = true
+        rejectedBytes = max(rejectedBytes, UInt64(max(0, bytes)))
+    }
+
+    /// The bytes by which the store may still grow.
+    func roomBytes(inUse: UInt64) -> Int { maxBytes == 0 ? .max : Int(clamping: maxBytes - min(inUse, maxBytes)) }
 
     func isFull(inUse: UInt64) -> Bool { maxBytes > 0 && inUse > maxBytes || hasRejected }
 

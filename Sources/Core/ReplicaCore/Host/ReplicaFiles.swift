@@ -9,8 +9,16 @@ package protocol ReplicaFiles: AnyObject {
     var divergenceMarker: String { get }
     /// The size of the largest snapshot that fits on the disk; nil if it is unknown.
     var maxSnapshotBytes: UInt64? { get }
-    /// The size of the largest store that leaves enough of the disk to empty it again; nil if it is unknown.
+    /// The size of the largest store that fits beside the files of other programs; nil if it is unknown.
     var capacityBytes: UInt64? { get }
+    /// The size of the largest store that fits on the volume twice; nil if it is unknown.
+    var capBytes: UInt64? { get }
+    /// Whether the default quota lets this store exceed `capBytes`.
+    var isExemptFromCap: Bool { get }
+    /// Exempts the store for good, if it is near or above `capBytes`.
+    func exemptIfNearCap()
+    /// Starts removing the files that the member can do without, as far as a snapshot of this size needs their space.
+    func makeRoom(forSnapshot bytes: UInt64)
     /// Whether the store has reached its derived quota since the last NOSPACE alarm ended.
     /// `refresh` stores it for the next start.
     var wasShortOfSpace: Bool { get set }

@@ -63,6 +63,9 @@ package final class RaftNode {
     /// Whether this member has no peers, cannot write its log, and has applied all of it. It needs no election to serve reads.
     var isCurrentWithoutDisk: Bool { disk.space == .full && !hasPeers && applied.index >= machine.core.durable }
 
+    /// See `ReplicaMachine.setQuotaRoom`.
+    func setQuotaRoom(bytes: Int) { machine.setQuotaRoom(bytes: bytes) }
+
     /// Passes one event to the machine and executes its effects. Events that result from them are queued, so that persist
     /// requests stay in order.
     func step(_ event: ReplicaEvent) {

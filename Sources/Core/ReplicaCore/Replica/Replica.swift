@@ -154,12 +154,14 @@ package final class Replica: ReplicaComponent {
         leases.maintain(at: now)
         v3Watches.tick(at: now)
         alarms.updateQuota()
+        alarms.updateRoom()
         if startup.hasCaughtUp { alarms.updateQuotaAlarm() }
     }
 
     /// Executes the effects of one step of `ReplicaMachine`.
     func execute(_ effects: ReplicaEffects) {
         for request in effects.rejected { proposals.reject(request) }
+        if let bytes = effects.bytesOverQuota { alarms.recordRejection(bytes: bytes) }
         for request in effects.persist {
             let completed = membership.recordAppended(request.entries)
             if raft.isLeading { leases.recordAppended(request.entries) }
@@ -262,6 +264,7 @@ package final class Replica: ReplicaComponent {
         proposals.handleApplied(batch)
         pipeline.discardTimeline(upTo: batch.upTo.index)
         let requests = raft.machine.wantsAppliedRequests ? batch.requests(of: context.proposer) : []
+        alarms.updateRoom()
         raft.step(.applied(batch.upTo, requests: requests, members: batch.members))
         clockSteps.handleApplied(time: batch.newestTime, ttlClockOffset: batch.ttlClockOffset)
         proposals.proposeIfDelayed()

@@ -95,7 +95,10 @@ package final class Snapshots: ReplicaComponent {
         if raft.machine.comparison.isInMinority { return Self.minorityRejection }
         if disk.isStalled { return "no space left on the device, or its files cannot be written" }
         if position.index <= raft.committed { return "entry \(position.index) is already committed on the receiver" }
+        files.makeRoom(forSnapshot: bytes)
         if let limit = files.maxSnapshotBytes, bytes > limit {
+            // The snapshot would replace the log anyway, and may fit without it when the leader tries again.
+            work.performOrDefer { [self] in raft.step(.logExpired(min(raft.applied.index, raft.durablyCommitted))) }
             logEvent(
                 .snapshotFailed(
                     "from \(member): it needs \(bytes >> 20) MiB, but the data directory's disk has \(limit >> 20) MiB available; "

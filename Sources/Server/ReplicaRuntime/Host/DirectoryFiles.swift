@@ -4,6 +4,7 @@ import NIOCore
 import Raft
 import Repair
 import ReplicaCore
+import StateStore
 import StateTransfer
 import StorageFiles
 import Workers
@@ -61,9 +62,23 @@ final class DirectoryFiles: ReplicaFiles {
     var capacityBytes: UInt64? {
         let facts = survey.latest
         guard let free = facts.freeBytes else { return nil }
-        // The history gives way to the store.
+        // The history gives way to the store, and copies are temporary.
         let history = archiveWorker?.status.bytes ?? 0
-        return UInt64(SpaceBudget.capacityBytes(in: free + facts.stateBytes + facts.stateWALBytes + history))
+        let own = facts.stateBytes + facts.stateWALBytes + facts.transferBytes + history
+        return UInt64(SpaceBudget.capacityBytes(in: free + own))
+    }
+
+    var capBytes: UInt64? { survey.latest.volumeBytes.map { UInt64(SpaceBudget.capBytes(ofVolume: $0)) } }
+    var isExemptFromCap: Bool { threads?.flushWorker.isExemptFromCap ?? false }
+
+    func exemptIfNearCap() {
+        guard let worker = threads?.flushWorker, let capBytes else { return }
+        let bytes = worker.bytes
+        if QuotaRecord.isNear(bytes: bytes.total - bytes.free, capBytes: Int(capBytes)) { worker.exemptFromCap() }
+    }
+
+    func makeRoom(forSnapshot bytes: UInt64) {
+        archiveWorker?.requestRoom(bytes: Int(min(bytes, 1 << 60)) + SpaceBudget.headroomBytes)
     }
 
     func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)

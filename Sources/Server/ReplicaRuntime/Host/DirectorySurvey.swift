@@ -7,15 +7,21 @@ final class DirectorySurvey: Sendable {
     struct Facts {
         let stateBytes: Int
         let stateWALBytes: Int
-        /// Nil if it is unknown.
+        /// The size of the copies in transit, such as an incoming snapshot.
+        let transferBytes: Int
+        /// Each is nil if it is unknown.
         let freeBytes: Int?
+        let volumeBytes: Int?
         /// Whether the files from before a healing are still kept.
         let hasCorruptFiles: Bool
 
         fileprivate init(_ directory: DataDirectory) {
             stateBytes = FileOperations.size(directory.stateDatabase) ?? 0
             stateWALBytes = FileOperations.size(directory.stateDatabase + "-wal") ?? 0
+            let copies = FileOperations.names(in: directory.transfer).map { directory.transfer + "/" + $0 }
+            transferBytes = (copies + [directory.incomingStateDatabase]).compactMap(FileOperations.size).reduce(0, +)
             freeBytes = FileOperations.freeBytes(directory.member)
+            volumeBytes = FileOperations.volumeBytes(directory.member)
             hasCorruptFiles = FileOperations.exists(CorruptionMarker(in: directory).keptPath)
         }
     }

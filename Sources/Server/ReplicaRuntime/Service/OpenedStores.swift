@@ -20,6 +20,8 @@ struct OpenedStores: @unchecked Sendable {
     let stored: StoredReplica
     /// Nil if the history is off.
     let archiveWorker: ArchiveWorker?
+    /// `WorkerSettings.capBytes`.
+    let capBytes: Int?
 
     /// Opens and checks the data directory, bootstrapping it if it is empty.
     static func open(
@@ -69,11 +71,13 @@ struct OpenedStores: @unchecked Sendable {
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         if !hadStateDatabase, !isNew, log.tail.position.index > 0 { logEvent(.treeRebuilt(from: 1)) }
         if configuration.startupVacuumBytes > 0 { try stateWriter.vacuum(ifFreeBytesReach: configuration.startupVacuumBytes) }
+        let capBytes = configuration.derivesQuota ? FileOperations.volumeBytes(directory.member).map(SpaceBudget.capBytes) : nil
+        try stateWriter.assessQuota(capBytes: capBytes)
         let stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         if configuration.forbidsV2Keys { try requireNoV2Keys(in: stateReader) }
         let stateMachine = try StateMachine(
             reader: stateReader, maxV2Events: configuration.maxV2Events,
-            maxV2EventBytes: EventWindow.byteLimit(quota: configuration.quotaBytes),
+            maxV2EventBytes: EventWindow.byteLimit(quota: capBytes.map { UInt64($0) } ?? configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.maxResponseBytes = configuration.maxResponseBytes
         stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }
@@ -126,7 +130,7 @@ struct OpenedStores: @unchecked Sendable {
         if !history.isRecording { ArchiveWorker.removeHistory(at: directory.history, logEvent: logEvent) }
         return OpenedStores(
             log: log, stateWriter: stateWriter, stateReader: stateReader, stateMachine: stateMachine, stored: stored,
-            archiveWorker: archiveWorker)
+            archiveWorker: archiveWorker, capBytes: capBytes)
     }
 
     private static func requireNoV2Keys(in reader: StateReader) throws(StorageError) {

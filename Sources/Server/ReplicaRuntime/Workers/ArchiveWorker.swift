@@ -147,11 +147,20 @@ package final class ArchiveWorker: @unchecked Sendable {
         ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
-        archiver.step(at: time, neededBytes: requests.map(\.bytes).max() ?? 0)
+        archiver.step(at: time, neededBytes: max(requests.map(\.bytes).max() ?? 0, bytesNeededForDeletion))
         published.withLock { $0 = archiver.status }
         let archived = archiver.status.destinations.map { max($0.index, $0.baseIndex) }.min() ?? .max
         appliedTimes.withLock { $0.discard(upTo: archived) }
         for request in requests { request.done.wake() }
+    }
+
+    /// The free space that a stalled deletion may need: the size of the store, and half of it again if that is mostly keys.
+    private var bytesNeededForDeletion: Int {
+        guard shared.freezer.withLock({ $0 })?.flushWorker?.isDeletionStalled == true else { return 0 }
+        let store = writer.progress.stateBytes
+        // The history ignores a need that it cannot meet.
+        let attainable = (FileOperations.freeBytes(volume) ?? 0) + archiver.status.bytes - 1 << 20
+        return max(store, min(store + store / 2, attainable))
     }
 
     // MARK: For any thread
@@ -192,6 +201,9 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     /// Like `cancelBase`, but only if the base snapshot holds back checkpoints.
     func cancelUnstreamedBase() { if !shared.isBaseStreamed.load(ordering: .relaxed) { cancelBase() } }
+
+    /// Starts freeing this much disk space, if it is not free and the history has it.
+    func requestRoom(bytes: Int) { shared.inbox.submit(.makeRoom(bytes, done: Inbox<Void>())) }
 
     /// Removes as much history as a copy of the state database needs to fit on the disk. Blocks, but only briefly.
     func makeRoomForCopy() {

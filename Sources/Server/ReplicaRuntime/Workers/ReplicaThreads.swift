@@ -41,6 +41,7 @@ final class ReplicaThreads: Sendable {
         self.scrubber = scrubber
         var settings = environment.settings
         settings.flushDelay = history.flushDelay
+        settings.capBytes = opened.capBytes
         // Buffered changes count towards the quota, even if they replace each other.
         if let quotaBytes { settings.maxDelayedBytes = quotaBytes / 64 }
         host = ThreadHost(environment)

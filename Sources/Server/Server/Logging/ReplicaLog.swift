@@ -192,8 +192,13 @@ final class ReplicaLog: Sendable {
             storage.warning("this member is out of service, and closes its clients' connections; GET /health for the reason")
         case .returnedToService: storage.notice("this member is in service again")
         case .storeFillsDisks(let bytes):
-            let advice = "delete keys and run etclitectl compaction, or free disk space"
+            let advice = "delete keys and run etclitectl compaction, or enlarge the volumes, or remove other files from them"
             storage.warning("raising the NOSPACE alarm: the disks allow a store of \(bytes) bytes; \(advice)")
+        case .storeExemptFromCap(let bytes):
+            storage.warning(
+                "this store keeps the quota of release 1.1, because it was near or above the default quota of \(bytes) bytes, so a "
+                    + "large deletion or a snapshot may not fit on the volume; enlarge the volume to more than three times the "
+                    + "store and restart, or shrink the store and set --quota-backend-bytes=\(bytes)")
         case .recovered: storage.notice("this member has recovered: writes are accepted")
         }
     }

@@ -34,40 +34,59 @@ final class KVService {
         try checkSize(message)
         try context.checkAlarms(adds: nil)
         if request.range.end == .single { return change(.delete(request), caller, completion) }
-        countKeys(in: request.range, caller) { [self] count in
+        func finish(_ size: DeletionSize?) {
             do throws(V3Error) {
                 try context.authorizer.checkPermissions(of: caller, to: .delete(request))
                 try context.checkAlarms(adds: nil)
-                if let count { try checkSpace(toDelete: count) }
+                if let error = size?.rejection(freeBytes: context.cluster.freeDiskBytes) { throw error }
                 change(.delete(request), caller, completion)
             } catch { completion(.failure(error)) }
+        }
+        measureKeys(in: request.range, readsKeys: false, caller) { [self] counted in
+            guard counted?.rejection(freeBytes: context.cluster.freeDiskBytes) != nil else { return finish(counted) }
+            // The count assumes long keys, which a store at its quota has no space for.
+            measureKeys(in: request.range, readsKeys: true, caller) { finish($0 ?? counted) }
         }
     }
 
     /// Applying a deletion counts its keys, and later writes wait for that. A read counts them beside other requests, and leaves
     /// the counts in an index.
     ///
-    /// - Parameter proceed: Gets nil if the read failed or took too long.
-    private func countKeys(in range: KeyRange, _ caller: V3Caller, then proceed: @escaping (Int64?) -> Void) {
-        var count = RangeRequest(range)
-        count.isCountOnly = true
+    /// - Parameters:
+    ///   - readsKeys: Also sums up the lengths of the keys, which is slower.
+    ///   - proceed: Gets nil if the read failed or took too long.
+    private func measureKeys(
+        in range: KeyRange, readsKeys: Bool, _ caller: V3Caller, then proceed: @escaping (DeletionSize?) -> Void
+    ) {
+        var request = RangeRequest(range)
+        request.isCountOnly = !readsKeys
+        request.isKeysOnly = readsKeys
         var (token, isWaiting) = (RequestToken.completed, true)
-        func finish(_ count: Int64?) {
+        func finish(_ size: DeletionSize?) {
             guard isWaiting else { return }
             isWaiting = false
-            proceed(count)
+            proceed(size)
         }
         let timer = context.loop.assumeIsolated().scheduleTask(in: Self.maxCountTime) { [kv = context.kv] in
             kv.withdraw(token)
             finish(nil)
         }
-        let cursor = ReadCursor(.range(count), client: caller.turn)
-        context.kv.readAll(cursor, isSerializable: true, admit: caller.makeCursorAdmission()) {
-            token = $0
-        } completion: { result in
-            timer.cancel()
-            if case .done(.range(let found), _) = result { finish(found.count) } else { finish(nil) }
+        let (cursor, admit) = (ReadCursor(.range(request), client: caller.turn), caller.makeCursorAdmission())
+        var size = DeletionSize()
+        func readPage() {
+            let pending = context.kv.read(cursor, isSerializable: true) { result in
+                guard case .done(let page, _) = result, admit(page.cursorBytes) else {
+                    timer.cancel()
+                    return finish(nil)
+                }
+                size.add(page)
+                guard page.isLast else { return readPage() }
+                timer.cancel()
+                finish(size)
+            }
+            if pending != .completed { token = pending }
         }
+        readPage()
         guard isWaiting else { return }
         caller.onCancel { [kv = context.kv] in
             isWaiting = false
@@ -78,18 +97,6 @@ final class KVService {
 
     /// A read has no timeout of its own once it runs.
     private static let maxCountTime = TimeAmount.seconds(30)
-
-    /// A deletion is written in one transaction. If that does not fit on the disk after the entry is committed, the member can write
-    /// nothing else, not even a compaction, until the disk is enlarged. Small deletions always pass, since they are how to make space.
-    private func checkSpace(toDelete count: Int64) throws(V3Error) {
-        guard count >= Self.minCheckedDeletion, let free = context.cluster.freeDiskBytes else { return }
-        let maxKeys = max(Int64(clamping: free / Self.bytesPerDeletion), Self.minCheckedDeletion - 1)
-        if count > maxKeys { throw .deletionTooLarge(keys: count, maxKeys: maxKeys) }
-    }
-
-    private static let minCheckedDeletion: Int64 = 10_000
-    /// Enough for keys of 150 bytes. 95, 218 and 1,569 bytes were measured for keys of 16, 60 and 500.
-    private static let bytesPerDeletion: UInt64 = 512
 
     func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {

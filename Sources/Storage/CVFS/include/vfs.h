@@ -12,6 +12,9 @@ struct sqlite3;
  * next write update the inode (docs.kernel.org/filesystems/multigrain-ts.html), which slows a small commit. */
 int etclite_inode(const char *path, unsigned long long *inode);
 
+/* Returns 1 if the path is on ext2, ext3 or ext4, and otherwise 0. Swift's Glibc module lacks statfs. */
+int etclite_is_on_ext4(const char *path);
+
 /* Registers the VFS; more than once does no harm. Returns a SQLite result code. */
 int etclite_vfs_register(void);
 

@@ -28,16 +28,21 @@ package final class ArchiveSource: @unchecked Sendable {
         private var bytes = 0
 
         func path(for key: String, maxBytes: Int, create: () throws(StorageError) -> String) throws(StorageError) -> String {
-            if let path = paths[key] { return path }
-            while bytes > maxBytes, let oldest = order.popFirst() {
-                bytes -= oldest.bytes
-                if let path = paths.removeValue(forKey: oldest.key) { try FileOperations.remove(path) }
-            }
+            // A replay takes its base snapshot away.
+            if let path = paths[key], !FileOperations.isAbsent(path) { return path }
+            try trim(to: maxBytes)
             let path = try create()
             let size = FileOperations.size(path) ?? 0
             (paths[key], bytes) = (path, bytes + size)
             order.append((key, size))
             return path
+        }
+
+        func trim(to maxBytes: Int) throws(StorageError) {
+            while bytes > maxBytes, let oldest = order.popFirst() {
+                bytes -= oldest.bytes
+                if let path = paths.removeValue(forKey: oldest.key) { try FileOperations.remove(path) }
+            }
         }
     }
 
@@ -98,15 +103,17 @@ package final class ArchiveSource: @unchecked Sendable {
             try BackupFile.reportingErrors(path, inPlaceOf: stored) { () throws(StorageError) in
                 try Zstd.decompress(stored, to: copy, cancellation)
             }
+            try downloads.trim(to: maxDownloadBytes)
             return copy
         }
     }
 
+    /// A file is read more than once, so downloads are kept while they take at most a quarter of the space.
+    private var maxDownloadBytes: Int { (scratch.flatMap { FileOperations.freeBytes($0.path) } ?? .max) / 3 }
+
     private func fetch(_ file: HistoryFile, at path: String) throws(StorageError) -> String {
         guard let remote else { return path }
-        // A file is read more than once, so downloads are kept while they take at most a quarter of the space.
-        let free = scratch.flatMap { FileOperations.freeBytes($0.path) } ?? .max
-        return try downloads.path(for: path, maxBytes: free / 3) { () throws(StorageError) in
+        return try downloads.path(for: path, maxBytes: maxDownloadBytes) { () throws(StorageError) in
             try requireWorking(for: file.prefix)
             let copy = try makeScratchPath()
             do throws(StorageError) {

@@ -70,7 +70,7 @@ package final class Archiver {
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
     }
 
-    /// - Parameter neededBytes: Free space that a backup or a snapshot needs now.
+    /// - Parameter neededBytes: Free space that a backup, a snapshot or a large deletion needs now.
     package func step(at time: ArchiverTime, neededBytes: Int = 0) {
         guard memberDirectory.isIntact else { return mailbox.publish(shippers.compactMap { $0.report(isAvailable: false) }) }
         let now = time.monotonic
@@ -155,7 +155,7 @@ package final class Archiver {
             maxBytes: maxBytes, freeBytes: free, historyBytes: inventory.bytes, neededBytes: neededBytes,
             recentlyTakenBytes: taken ?? 0, isFilledByStore: otherOwnBytes > capacity)
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
-        baseMaker.enforce(budget, at: now)
+        baseMaker.enforce(budget, isSpaceNeeded: free ?? .max < max(neededBytes, SpaceBudget.headroomBytes), at: now)
         let removed = inventory.applyRetention(
             budget, reservedBytes: baseMaker.reservedBytes, retention: settings.retention,
             awaitsBase: baseFits(progress, in: budget.keptBytes),

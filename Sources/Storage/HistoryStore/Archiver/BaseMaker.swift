@@ -1,3 +1,4 @@
+import Codec
 import History
 import StateStore
 import StateTransfer
@@ -8,7 +9,8 @@ struct BaseMaker {
     enum Purpose {
         /// Kept in `member/history`, within the budget.
         case history
-        /// Made in `member/transfer` or, if that lacks the space, in the archive directory, and kept only until it is archived.
+        /// Made in `member/transfer`, and kept only until it is archived. If space is short, it is compressed as it is made, and
+        /// goes to the archive directory if there is one.
         case archive
     }
 
@@ -17,6 +19,7 @@ struct BaseMaker {
         let timeline: UInt32
         /// Measured by the job, because the archive's volume may hang.
         let bytes: Int
+        var isCompressed = false
     }
 
     private struct Running {
@@ -75,34 +78,56 @@ struct BaseMaker {
     func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
 
     mutating func start(for purpose: Purpose, bytes: Int, at now: Int64) {
-        if purpose == .archive {
-            // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
-            // snapshots and, in the end, writes. The factor leaves room for a snapshot.
-            let free = FileOperations.freeBytes(stateDatabase) ?? 0
-            archivePath = free >= 2 * StateCopy.freeBytesNeeded(toCopy: bytes) ? transferPath : remotePath ?? transferPath
-        }
+        // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
+        // snapshots and, in the end, writes. The factor leaves room for its compressed copy, or a snapshot.
+        let isShort =
+            purpose == .archive && FileOperations.freeBytes(stateDatabase) ?? 0 < 2 * StateCopy.freeBytesNeeded(toCopy: bytes)
+        if purpose == .archive { archivePath = isShort ? remotePath ?? transferPath : transferPath }
         let path = purpose == .history ? historyPath : archivePath
         let isRemote = path == remotePath
         let job = ArchiverJob(.base, on: host) {
             [freeze = host.freeze, stateDatabase, identity, lock] (cancellation) throws(StorageError) in
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(path), withParents: isRemote)
             try FileOperations.remove(path)
-            let frozen = bytes > Self.maxCompactedBytes ? freeze(cancellation) : nil
-            try PreparedCopy(
-                .base, of: stateDatabase, frozen: frozen, identity: identity, at: path, lock: lock, cancellation: cancellation
-            ).save()
+            let frozen = bytes > Self.maxCompactedBytes || isShort ? freeze(cancellation) : nil
+            let copy = try PreparedCopy(
+                .base, of: stateDatabase, frozen: frozen, identity: identity, at: path, lock: lock, cancellation: cancellation)
+            if isShort, let frozen, copy.isStreamed { return try Self.compress(copy, of: frozen, to: path, cancellation) }
+            try copy.save()
             let (_, state, timeline) = try BackupFile.readMetadata(path)
             return Copy(position: StateMark(state).position, timeline: timeline, bytes: FileOperations.size(path) ?? 0)
         }
         running = Running(job: job, purpose: purpose, bytes: bytes, startedAt: now)
     }
 
+    /// Writes a streamed copy without its plain form, which would be a third copy of the store.
+    private static func compress(_ copy: PreparedCopy, of frozen: FrozenState, to path: String, _ cancellation: CancellationToken)
+        throws(StorageError) -> Copy
+    {
+        let source = try copy.open()
+        defer { source.close() }
+        var (position, timeline) = (StateMark.origin.position, Timeline.unassigned)
+        try frozen.withReader(cancellation) { (reader) throws(StorageError) in
+            position = StateMark(try reader.state()).position
+            timeline = try reader.timeline()
+        }
+        let input = Zstd.Input(path: "a base snapshot", size: Int(source.size)) { (offset, count) throws(StorageError) in
+            // The compressed size is not known in advance, and writes must not find the disk full.
+            guard FileOperations.freeBytes(path) ?? .max >= SpaceBudget.headroomBytes else { throw .diskFull(path) }
+            do { return try source.read(UInt64(offset), count) } catch { throw error as? StorageError ?? .failed("\(error)") }
+        }
+        try Zstd.compress(input, to: path, cancellation)
+        return Copy(position: position, timeline: timeline, bytes: FileOperations.size(path) ?? 0, isCompressed: true)
+    }
+
     func cancel() { running?.job.cancellation.cancel() }
 
     /// Gives up the space that is no longer allowed.
-    mutating func enforce(_ budget: HistoryBudget, at now: Int64) {
+    ///
+    /// - Parameter isSpaceNeeded: Whether the member lacks free space for its other work.
+    mutating func enforce(_ budget: HistoryBudget, isSpaceNeeded: Bool, at now: Int64) {
         if reservedBytes > budget.allowedBytes { cancel() }
-        guard isArchivePathLocal, budget.diskBytes == 0 else { return }
+        guard isArchivePathLocal, isSpaceNeeded else { return }
         cancel()
         if staged != nil { backoff.recordFailure(at: now) }
         discardStaged()
@@ -114,10 +139,13 @@ struct BaseMaker {
         running = nil
         do throws(StorageError) {
             let copy = try result.get()
-            let file = HistoryFile(.base(index: copy.position.index), member: identity.member)
-            let path = finished.purpose == .history ? history + "/" + file.name : archivePath
+            let file = HistoryFile(.base(index: copy.position.index), member: identity.member, isCompressed: copy.isCompressed)
+            let made = finished.purpose == .history ? historyPath : archivePath
+            // The archive command gets a compressed copy as it is, and may rely on its name.
+            let isRenamed = finished.purpose == .history || copy.isCompressed && isArchivePathLocal
+            let path = isRenamed ? FileOperations.directoryOf(made) + "/" + file.name : made
             Failpoint.hit("history.base-before-rename")
-            if finished.purpose == .history { try FileOperations.rename(historyPath, to: path) }
+            if isRenamed { try FileOperations.rename(made, to: path) }
             let item = HistoryItem(
                 file, path: path, range: RetainedWindow(start: copy.position, end: copy.position), timeline: copy.timeline,
                 bytes: copy.bytes, writtenAt: now)
@@ -141,7 +169,7 @@ struct BaseMaker {
 
     /// In the archive directory there is nothing to remove, because archiving has removed the file.
     mutating func discardStaged() {
-        if staged != nil, isArchivePathLocal { try? FileOperations.remove(archivePath) }
+        if let staged, isArchivePathLocal { try? FileOperations.remove(staged.path) }
         staged = nil
     }
 }

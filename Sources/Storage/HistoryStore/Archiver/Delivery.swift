@@ -138,11 +138,13 @@ struct Delivery: Sendable {
             try archived.setAside(in: directory)
         }
         try FileOperations.remove(partial)
-        try Zstd.compress(item.path, to: partial, cancellation)
+        // A base snapshot that is compressed already was made on the archive's volume.
+        let compressed = item.file.isCompressed ? item.path : partial
+        if !item.file.isCompressed { try Zstd.compress(item.path, to: partial, cancellation) }
         Failpoint.hit("archive.before-sync")
-        try FileOperations.synchronize(partial)
+        try FileOperations.synchronize(compressed)
         Failpoint.hit("archive.before-rename")
-        try FileOperations.rename(partial, to: target)
+        try FileOperations.rename(compressed, to: target)
         Failpoint.hit("archive.after-rename")
     }
 
@@ -160,6 +162,9 @@ struct Delivery: Sendable {
         let flatName = HistoryFile(item.file.kind, member: item.file.member, prefix: timeline, isCompressed: true).name
         if let copy = archive.map({ "\($0)/\(timeline)/\(archived.name)" }), FileOperations.exists(copy) {
             try command(copy, flatName, cancellation)
+        } else if item.file.isCompressed {
+            _ = try openSource(cancellation)
+            try command(item.path, flatName, cancellation)
         } else {
             _ = try openSource(cancellation)
             let (copy, partial) = (staging + "/" + archived.name, partialPath(in: staging))
@@ -212,7 +217,11 @@ struct Delivery: Sendable {
                 isSame = try agrees(segment, with: other)
             } else {
                 _ = try BackupFile.verify(plain, cancellation)
-                isSame = try BackupFile.readMetadata(plain).1 == BackupFile.readMetadata(item.path).1
+                let state = try BackupFile.readMetadata(plain).1
+                isSame =
+                    if item.file.isCompressed { StateMark(state).position == item.range.end } else {
+                        try state == BackupFile.readMetadata(item.path).1
+                    }
             }
         } catch {
             if case .corrupted(item.path, _, _) = error { throw error }

@@ -197,11 +197,13 @@ package enum BackupFile {
     }
 
     /// Copies a backup to `path`, verifies it, and makes the copy a state database.
-    package static func unpack(_ file: String, to path: String, _ cancellation: CancellationToken = CancellationToken())
-        throws(StorageError) -> CopyManifest
-    {
+    ///
+    /// - Parameter isTemporary: Whether `file` is a private copy, which is moved if it is on the same file system.
+    package static func unpack(
+        _ file: String, to path: String, isTemporary: Bool = false, _ cancellation: CancellationToken = CancellationToken()
+    ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(file, followLinks: true)
-        try FileOperations.copy(file, to: path)
+        if !isTemporary || (try? FileOperations.rename(file, to: path)) == nil { try FileOperations.copy(file, to: path) }
         // Verify the copy, because the original could be modified concurrently.
         let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in try verify(path, cancellation) }
         do {

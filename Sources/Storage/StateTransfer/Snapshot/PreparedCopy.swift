@@ -59,6 +59,9 @@ package struct PreparedCopy {
         }
     }
 
+    /// Whether the copy is read from the frozen state, and takes no disk space.
+    package var isStreamed: Bool { stream != nil }
+
     /// Returns the bytes to send. Nothing is synced, and no file remains.
     package func open() throws(StorageError) -> CopySource {
         if let stream { stream } else { try CopySource(consuming: partial) }

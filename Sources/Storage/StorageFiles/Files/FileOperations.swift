@@ -72,7 +72,7 @@ package enum FileOperations {
         var status = statvfs()
         // Some FUSE and network file systems report 0 for every size, and others the largest number.
         guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
-        return Int(min(Double(status.f_bavail) * Double(status.f_frsize), 0x1p60))
+        return Int(min(Double(RootReserve.usableBlocks(status, of: path)) * Double(status.f_frsize), 0x1p60))
     }
 
     /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the `-shm` file

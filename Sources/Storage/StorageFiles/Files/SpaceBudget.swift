@@ -19,6 +19,12 @@ package struct SpaceBudget: Equatable, Sendable {
         return max(1, space - reserve)
     }
 
+    /// The size of the largest store that fits twice on a volume, beside the history's tenth and the Raft log. That is two fifths
+    /// from 120 MiB on; below that, the log's fixed costs count. See docs/architecture/quota.md.
+    package static func capBytes(ofVolume bytes: Int) -> Int {
+        max(1, bytes / 4, min(bytes / 5 * 2, (bytes - bytes / 10 - 3 * headroomBytes) / 2))
+    }
+
     package init(freeBytes: Int) {
         self.freeBytes = freeBytes > 0 ? 1 << (Int.bitWidth - 1 - freeBytes.leadingZeroBitCount) : 0
     }

@@ -11,9 +11,33 @@ package enum Zstd {
 
     package static func compress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil) throws(StorageError)
     {
+        try compress(try Source(path).input, to: target, cancellation)
+    }
+
+    /// Bytes that are read in order, and need not exist as a file.
+    package struct Input {
+        let path: String
+        let size: Int
+        fileprivate let readBytes: (_ offset: Int, _ count: Int) throws(StorageError) -> [UInt8]
+
+        /// - Parameter path: Names the bytes in errors.
+        package init(path: String, size: Int, read: @escaping (_ offset: Int, _ count: Int) throws(StorageError) -> [UInt8]) {
+            self.path = path
+            self.size = size
+            readBytes = read
+        }
+
+        /// The next chunk; empty at the end.
+        fileprivate func read(at offset: Int) throws(StorageError) -> [UInt8] {
+            guard offset < size else { return [] }
+            return try readBytes(offset, min(Zstd.chunkBytes, size - offset))
+        }
+    }
+
+    package static func compress(_ source: Input, to target: String, _ cancellation: CancellationToken?) throws(StorageError) {
+        let path = source.path
         guard let context = ZSTD_createCCtx() else { throw .failed("cannot compress \(path): out of memory") }
         defer { ZSTD_freeCCtx(context) }
-        let source = try Source(path)
         ZSTD_CCtx_setParameter(context, ZSTD_c_checksumFlag, 1)
         ZSTD_CCtx_setPledgedSrcSize(context, UInt64(source.size))
         try convert(source, to: target, cancellation) { (input, output) throws(StorageError) in
@@ -35,7 +59,7 @@ package enum Zstd {
         }
         guard let context = ZSTD_createDCtx() else { throw .failed("cannot decompress \(path): out of memory") }
         defer { ZSTD_freeDCtx(context) }
-        let source = try Source(path)
+        let source = try Source(path).input
         let start = try source.read(at: 0)
         let declared = ZSTD_getFrameContentSize(start, start.count)
         // The two largest numbers stand for "unknown" and "invalid".
@@ -70,7 +94,7 @@ package enum Zstd {
 
     /// Writes the output of `step` until it returns true. Its input is empty at the end of the source.
     private static func convert(
-        _ source: Source, to path: String, _ cancellation: CancellationToken?,
+        _ source: Input, to path: String, _ cancellation: CancellationToken?,
         step: (inout ZSTD_inBuffer, inout ZSTD_outBuffer) throws(StorageError) -> Bool
     ) throws(StorageError) {
         let files = FileSystem.simulated
@@ -123,9 +147,9 @@ package enum Zstd {
 
         deinit { if descriptor >= 0 { close(descriptor) } }
 
-        func read(at offset: Int) throws(StorageError) -> [UInt8] {
-            let wanted = min(chunkBytes, size - offset)
-            guard wanted > 0 else { return [] }
+        var input: Input { Input(path: path, size: size, read: read) }
+
+        private func read(at offset: Int, wanted: Int) throws(StorageError) -> [UInt8] {
             if let files = FileSystem.simulated {
                 guard let bytes = files.read(path, offset, wanted) else { throw .failed("cannot read \(path)") }
                 return bytes

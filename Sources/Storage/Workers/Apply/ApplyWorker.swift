@@ -146,10 +146,11 @@ package final class ApplyWorker: @unchecked Sendable {
         flushIfDue(isUrgent: queries.awaitsFlush(lastFlushAt: lastFlushAt))
         try reportExpirySlice()
         try queries.resumeFlushWaiters()
+        // First, because the quota no longer counts an entry in the log once the loop has its result.
+        unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         outbox.post()
         loadedBytes = 0
         try detached.endStep(stateMachine)
-        unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         updateBackpressure()
     }
 
@@ -245,6 +246,7 @@ package final class ApplyWorker: @unchecked Sendable {
         try reader.endRead()
         collectCommit()
         flushIfDue(isUrgent: false)
+        unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
         outbox.post()
         updateBackpressure()
     }

@@ -72,6 +72,8 @@ package final class FlushWorker: @unchecked Sendable {
     private let isShuttingDown = Atomic<Bool>(false)
     private let total = Atomic<Int>(0)
     private let free = Atomic<Int>(0)
+    private let exempt = Atomic<Bool>(false)
+    private let deletionStalled = Atomic<Bool>(false)
     /// The index up to which the state must become durable. Remembered because without new writes the request would not be
     /// repeated.
     private var durabilityTarget: Index?
@@ -115,6 +117,7 @@ package final class FlushWorker: @unchecked Sendable {
         self.settings = settings
         self.host = host
         publishSize()
+        if store.quotaRecord?.isExempt == true { exemptFromCap() }
     }
 
     private func publishSize() {
@@ -168,6 +171,15 @@ package final class FlushWorker: @unchecked Sendable {
 
     /// The size of the database's pages at the last commit, including those still in the WAL, and the size of its free pages.
     package var bytes: (total: Int, free: Int) { (total.load(ordering: .relaxed), free.load(ordering: .relaxed)) }
+
+    /// `QuotaRecord.isExempt`. Callable from any thread.
+    package var isExemptFromCap: Bool { exempt.load(ordering: .relaxed) }
+
+    /// The next flush records the exemption. Callable from any thread.
+    package func exemptFromCap() { exempt.store(true, ordering: .relaxed) }
+
+    /// Whether a large deletion does not fit on the disk, although the databases have reclaimed their space. Callable from any thread.
+    package var isDeletionStalled: Bool { deletionStalled.load(ordering: .relaxed) }
 
     /// Whether flushing is stalled, in which case callers must not wait for the flush in progress.
     package var isStalled: Bool { handoff.stall != nil }
@@ -421,6 +433,8 @@ package final class FlushWorker: @unchecked Sendable {
             let history = store.history
             store = try StateWriter(path, maxV2Events: settings.maxV2Events)
             store.history = history
+            try store.assessQuota(capBytes: settings.capBytes)
+            try store.measureSize()
         } catch {
             // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them too.
             guard error.writeStall != nil, !isShuttingDown.load(ordering: .relaxed) else { throw error }
@@ -428,6 +442,8 @@ package final class FlushWorker: @unchecked Sendable {
             return false
         }
         retry = WriteRetry()
+        publishSize()
+        if store.quotaRecord?.isExempt == true { exemptFromCap() }
         presence.withLock { $0 = FilePresence(database: path) }
         isCompacting = true
         if handoff.setRetrying(false) { host.post([.writeStalled(.state, nil)]) }
@@ -447,6 +463,7 @@ package final class FlushWorker: @unchecked Sendable {
             writeStart = host.monotonic
             if isLong { host.logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         }
+        if isExemptFromCap { store.quotaRecord?.isExempt = true }
         var removedHash = StateHash()
         let result = try attempt { () throws(StorageError) in
             let start = host.monotonic
@@ -457,6 +474,7 @@ package final class FlushWorker: @unchecked Sendable {
             if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
             host.post([.commitDuration(nanoseconds: UInt64(host.monotonic - start), isLog: false)])
         }
+        deletionStalled.store(buffer.hasLargeDeletion && retry.reported == .diskFull, ordering: .relaxed)
         switch result {
         case .stalled: phase = .stalled
         // The log still has the entries, and the next start applies them again.

@@ -20,6 +20,10 @@ final class SimulatedFiles: ReplicaFiles {
     var divergenceMarker: String { "diverged" }
     var stateBytes: Int { FileOperations.size(loop.host.directory.stateDatabase) ?? 0 }
     var capacityBytes: UInt64? { nil }
+    var capBytes: UInt64? { nil }
+    var isExemptFromCap: Bool { false }
+    func exemptIfNearCap() {}
+    func makeRoom(forSnapshot bytes: UInt64) {}
     var wasShortOfSpace = false
     var maxSnapshotBytes: UInt64? { nil }
 
