@@ -3,6 +3,7 @@
 
 Arguments select the scenarios whose names contain them.
 """
+import contextlib
 import glob
 import os
 import shutil
@@ -375,6 +376,42 @@ def only_a_new_cluster_starts_from_the_restore():
     cluster.expect_complete()
 
 
+def founding_from_its_own_archive_starts_again():
+    flags = f"--archive-dir={SCRATCH}/own", "--archive-interval=1s"
+    source = Cluster("earlier", 1, *flags)
+    source.start()
+    source.expect_complete()
+    source.members[0].stop()
+    cluster = begin_founding("own", *flags, f"--initial-restore={SCRATCH}/own")
+    cluster.keys += source.keys
+    # A member that stops archives all that it may.
+    cluster.members[0].stop()
+    unmount(cluster.members[0])
+    cluster.start()
+    cluster.expect_complete()
+
+
+def quorum_serves_if_the_first_member_to_acknowledge_dies():
+    cluster = Cluster("first", 3)
+    cluster.start()
+    ready = []
+
+    def find_ready():
+        for member in cluster.members:
+            with contextlib.suppress(*NETWORK):
+                if not ready and member.request("GET", "/readyz")[0] == 200:
+                    ready.append(member)
+        return ready
+
+    assert until(find_ready, 120)
+    ready[0].v3("kv/put", key=b64("first"))
+    ready[0].kill()
+    for member in cluster.members:
+        if member is not ready[0]:
+            member.wait_until_serving()
+            assert member.v3("kv/range", key=b64("first")).get("count") == "1"
+
+
 def restore_of_another_member_than_the_founder_is_not_ignored():
     cluster = Cluster("other", 2)
     cluster.members[1].command.append(f"--initial-restore={SCRATCH}/any")
@@ -397,6 +434,8 @@ SCENARIOS = (
     empty_majority_waits_for_the_last_member,
     live_member_is_not_displaced,
     only_a_new_cluster_starts_from_the_restore,
+    founding_from_its_own_archive_starts_again,
+    quorum_serves_if_the_first_member_to_acknowledge_dies,
     restore_of_another_member_than_the_founder_is_not_ignored,
 )
 

@@ -21,7 +21,7 @@ import Testing
         _ stage: FoundingStage, leads: Bool = false, voters: [String], _ b: JoinStatus?, _ c: JoinStatus?
     ) -> Founding.Decision {
         let local = Founding.LocalState(cluster: cluster, stage: stage, isLeader: leads, voters: voters)
-        return Founding(listed: listed, giveUpDelay: .zero).decide(local, answers(b, c))
+        return Founding(listed: listed, timeout: .zero).decide(local, answers(b, c))
     }
 
     /// Silence, an empty member, and a member of this or another cluster in each stage, or of 1.1.
@@ -70,8 +70,8 @@ import Testing
     }
 
     @Test func removedMemberReturnsOnlyOnTheWordOfItsLeader() {
-        let removed = RemovedMember(listed: Self.listed, cluster: Self.cluster)
-        let follower = JoinStatus(cluster: Self.cluster, unreachable: ["http://A:2380"])
+        let removed = RemovedMember(listed: Self.listed, cluster: Self.cluster, id: 1)
+        let follower = JoinStatus(cluster: Self.cluster, unreachable: [RunningCluster.Member(id: 2, peerURLs: ["http://A:2380"])])
         var leader = follower
         leader.isLeader = true
         var foreignLeader = leader
@@ -80,6 +80,8 @@ import Testing
         #expect(removed.decide(Self.answers(follower, nil)) == .wait)
         #expect(removed.decide(Self.answers(follower, Self.member(.established, leads: true))) == .stayOut)
         #expect(removed.decide(Self.answers(foreignLeader, nil)) == .stayOut)
+        leader.unreachable = [RunningCluster.Member(id: 1, peerURLs: ["http://a:2380"])]
+        #expect(removed.decide(Self.answers(leader, nil)) == .stayOut, "it is not its own successor")
     }
 
     @Test func memberOfAnOlderReleaseIsBelieved() {

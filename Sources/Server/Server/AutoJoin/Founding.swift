@@ -21,8 +21,8 @@ struct Founding: Sendable {
     }
 
     let listed: ListedMembers
-    /// The time for which the reason to give up must hold. An election in progress looks like a lost quorum.
-    let giveUpDelay: Duration
+    /// The request timeout. A reason to give up must hold this long, because an election in progress looks like a lost quorum.
+    let timeout: Duration
 
     /// Blocks the main thread until the cluster is established, or the member gives it up.
     ///
@@ -33,6 +33,7 @@ struct Founding: Sendable {
         _ replica: ReplicaService, in directory: DataDirectory, using client: PeerClient,
         onAdvance: (FoundingStage) throws -> Void
     ) throws -> String? {
+        let cluster = try replica.loop.submit { replica.status.clusterID }.wait()
         var stage = FoundingStage(of: directory)
         var log = WaitLog("the cluster is being founded, and admits no client yet")
         var givingUpSince: ContinuousClock.Instant?
@@ -49,7 +50,7 @@ struct Founding: Sendable {
             case .giveUp(let reason):
                 precondition(stage == .provisional, "auto-join: only a provisional member gives up its cluster")
                 let since = givingUpSince ?? .now
-                if since.duration(to: .now) >= giveUpDelay { return reason }
+                if since.duration(to: .now) >= timeout { return reason }
                 givingUpSince = since
                 log.report(reason)
             case .wait(let reason):
@@ -58,7 +59,19 @@ struct Founding: Sendable {
             }
             try client.wait { try await Task.sleep(for: WaitLog.pause) }
         }
+        try waitForFellows(of: cluster, using: client)
         return nil
+    }
+
+    /// Lets the other members take over the last stage. Otherwise this one could acknowledge a write and die, and leave a quorum
+    /// that still waits for its confirmation.
+    private func waitForFellows(of cluster: UInt64, using client: PeerClient) throws {
+        let end = ContinuousClock.now + timeout
+        while ContinuousClock.now < end {
+            let fellows = try client.wait { await listed.askOthers(using: client) }.filter { $0.status?.cluster == cluster }
+            if fellows.compactMap(\.status?.stage).allSatisfy({ $0 == .established }) { return }
+            try client.wait { try await Task.sleep(for: WaitLog.pause) }
+        }
     }
 
     /// - Parameter answers: One for each other listed member.

@@ -66,7 +66,8 @@ final class JoinEndpoint: HTTPResponder {
         let members = replica.members
         var sender = listed.own
         sender.peerURLs = Set(sender.peerURLs + members.filter { $0.id == status.memberID }.flatMap(\.peerURLs)).sorted()
-        let unreachable = members.filter { $0.id != status.memberID && !replica.isConnected(to: $0.id) }.flatMap(\.peerURLs)
+        let unreachable = members.filter { $0.id != status.memberID && !replica.isConnected(to: $0.id) }
+            .map { RunningCluster.Member(id: $0.id, peerURLs: $0.peerURLs) }
         return JoinStatus(
             sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage, unreachable: unreachable)
     }

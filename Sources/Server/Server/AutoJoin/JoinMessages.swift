@@ -21,9 +21,9 @@ struct JoinStatus: Codable, Equatable, Sendable {
     /// Nil while the data directory is empty.
     var cluster: UInt64?
     var isLeader = false
-    /// Of a member with data, unless it runs 1.1: its stage, and the peer URLs of the members to which it has no connection.
+    /// Of a member with data, unless it runs 1.1: its stage, and the members to which it has no connection.
     var stage: FoundingStage?
-    var unreachable: [String]?
+    var unreachable: [RunningCluster.Member]?
     /// Of an empty member: its `--initial-cluster`, and the number of its request for admission, if one is in progress.
     var initialCluster: [String] = []
     var attempt: UInt64?
@@ -56,7 +56,7 @@ struct JoinGrant: Codable, Sendable {
 
 extension PeerClient {
     func joinStatus(at url: String) async throws -> JoinStatus {
-        let response = try await get(JoinStatus.path, at: url, 3)
+        let response = try await get(JoinStatus.path, at: url)
         guard response.status == 200 else {
             let missing = "it runs without --auto-join; restart it with that flag"
             throw ResponseError(description: response.status == 404 ? missing : "status \(response.status)")
@@ -68,7 +68,7 @@ extension PeerClient {
         let response = try await send(
             HTTPClientRequest(
                 method: "POST", url: HTTPURL(parsing: url).with(target: JoinStatus.path), headers: [JoinRequest.field: "1"],
-                body: Array(JSONEncoder().encode(request)), deadlines: Self.deadlines(30)))
+                body: Array(JSONEncoder().encode(request)), deadlines: Self.deadlines(27 + timeoutSeconds)))
         guard response.status == 200 else { throw ResponseError(description: String(decoding: response.body, as: UTF8.self)) }
         return try CheckedJSON.decode(JoinGrant.self, from: response.body)
     }

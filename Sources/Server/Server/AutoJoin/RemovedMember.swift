@@ -9,6 +9,7 @@ struct RemovedMember: Sendable {
 
     let listed: ListedMembers
     let cluster: UInt64
+    let id: UInt64
 
     /// Asks the listed members until it is clear whether this member may join again.
     func mayReturn(using client: PeerClient) async throws -> Bool {
@@ -23,7 +24,10 @@ struct RemovedMember: Sendable {
 
     func decide(_ answers: [ListedMembers.Answer]) -> Decision {
         let fellows = answers.compactMap(\.status).filter { $0.cluster == cluster }
-        let listsSuccessor = { (status: JoinStatus) in ListedMembers.overlap(status.unreachable ?? [], listed.own.peerURLs) }
+        // A member that has not applied the removal yet still lists this one.
+        let listsSuccessor = { (status: JoinStatus) in
+            (status.unreachable ?? []).contains { $0.id != id && ListedMembers.overlap($0.peerURLs, listed.own.peerURLs) }
+        }
         if let leader = fellows.first(where: \.isLeader) { return listsSuccessor(leader) ? .replaceSuccessor : .stayOut }
         // A follower may not know yet that the operator has removed the successor too.
         return fellows.contains(where: listsSuccessor) ? .wait : .stayOut

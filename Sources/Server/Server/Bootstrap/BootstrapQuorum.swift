@@ -32,7 +32,8 @@ struct BootstrapQuorum: Sendable {
     }
 
     /// The time for which a quorum waits for the answers of the remaining members, which may forbid bootstrapping.
-    private static let grace = Duration.seconds(1)
+    /// That is a second with the default election timeout.
+    private var grace: Duration { .seconds(client.timeoutSeconds) / 3 }
 
     /// The number of other members that must have responded.
     var requiredResponses: Int { bootstrap.members.count / 2 }
@@ -47,7 +48,7 @@ struct BootstrapQuorum: Sendable {
         let polls = others.map { member in Task { try await poll(member) } }
         defer { for task in polls { task.cancel() } }
         let start = ContinuousClock.now
-        var nextReport = start + Self.grace
+        var nextReport = start + grace
         var quorumSince: ContinuousClock.Instant?
         while true {
             try client.pause(milliseconds: 20)
@@ -57,7 +58,7 @@ struct BootstrapQuorum: Sendable {
             if logsStatus { nextReport = now + min(now - start, .seconds(20)) }
             quorumSince = try hasQuorum(responses, silent: silent, logsStatus: logsStatus) ? quorumSince ?? now : nil
             guard let since = quorumSince else { continue }
-            if now >= since + Self.grace || others.allSatisfy({ latest[$0.id]?.isSettled(since: since) == true }) { return }
+            if now >= since + grace || others.allSatisfy({ latest[$0.id]?.isSettled(since: since) == true }) { return }
         }
     }
 

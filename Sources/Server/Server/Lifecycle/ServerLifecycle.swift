@@ -437,7 +437,7 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Blocks until the cluster is established. If the member gives it up, the process restarts.
     private func completeFounding(_ service: ReplicaService) throws {
-        let founding = Founding(listed: listed, giveUpDelay: .milliseconds(configuration.requestTimeoutMilliseconds))
+        let founding = Founding(listed: listed, timeout: .milliseconds(configuration.requestTimeoutMilliseconds))
         let reason = try founding.run(service, in: directory, using: peerClient) { stage in
             try loop.submit { self.joinEndpoint?.stage = stage }.wait()
         }
@@ -464,7 +464,8 @@ final class ServerLifecycle: @unchecked Sendable {
                 // This member may have served the request to remove it.
                 try? await clients?.flush().get()
                 guard configuration.joinsAutomatically else { return false }
-                return try await RemovedMember(listed: listed, cluster: status.clusterID).mayReturn(using: peerClient)
+                let removed = RemovedMember(listed: listed, cluster: status.clusterID, id: status.memberID)
+                return try await removed.mayReturn(using: peerClient)
             }.whenComplete { [self] result in
                 if case .success(true) = result {
                     let reason = "an empty member has replaced this one, and is gone"

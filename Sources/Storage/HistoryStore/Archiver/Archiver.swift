@@ -33,6 +33,9 @@ package final class Archiver {
     private var forgottenEntry: UInt64
     /// Whether `tree.db` has all that the member missed while it was down, and so tells what the cluster has forgotten.
     private var hasCaughtUp = false
+    /// Nothing is archived while this file exists. A founding that is given up would leave a timeline, among which the next
+    /// `--initial-restore` could not choose.
+    private let foundingMark: String
     private var isLoaded = false
     private var isStopping = false
     /// When the retention of the removed segments ends, in monotonic nanoseconds.
@@ -57,6 +60,7 @@ package final class Archiver {
     ) {
         (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
         transfer = directory.transfer
+        foundingMark = MarkerFile.founding.path(in: directory)
         memberDirectory = FilePresence([directory.member])
         forgottenEntry = min(directory.forgottenEntry, logEnd.value)
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
@@ -83,7 +87,7 @@ package final class Archiver {
         if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
         let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
-        if let index = mailbox.caughtUpIndex, index <= progress.state.index {
+        if let index = mailbox.caughtUpIndex, index <= progress.state.index, hasCaughtUp || !FileOperations.exists(foundingMark) {
             hasCaughtUp = true
             let unfinished = progress.forgetting.entry > forgottenEntry ? progress.forgetting : nil
             for shipper in shippers { shipper.update(caughtUpAt: index, forgetting: unfinished) }
