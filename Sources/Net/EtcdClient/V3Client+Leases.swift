@@ -15,7 +15,7 @@ extension V3Client {
     ///
     /// - Parameters:
     ///   - seconds: The TTL in the response to the grant, or to the last renewal.
-    ///   - sentAt: A time before that request was sent.
+    ///   - sentAt: The time from which that TTL counts. The holder of a lock must give one before that request was sent.
     /// - Throws: `V3CallError` if no renewal has succeeded within the TTL, so that the lease may have ended.
     package func keepAlive(
         lease: Int64, seconds: Int64, since sentAt: ContinuousClock.Instant,

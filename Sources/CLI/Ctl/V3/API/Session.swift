@@ -21,18 +21,23 @@ extension V3 {
             let created: Int64
         }
 
-        private static let rewatchDelay = Duration.seconds(1)
+        private static let retryDelay = Duration.seconds(1)
 
         private let client: Client
         private let lease: Int64
         private let seconds: Int64
-        private let requestedAt = ContinuousClock.now
+        /// The time before the request that last gave the lease its whole TTL.
+        private var requestedAt = ContinuousClock.now
 
         init(_ client: Client, seconds: Int64) async throws {
             self.client = client
             let response = try await client.call(.leaseGrant, .with { $0.ttl = seconds })
             lease = response.id
             self.seconds = response.ttl
+            // The grant may have waited for an election, and so seem to have used up a short TTL.
+            guard requestedAt.duration(to: .now) > .seconds(self.seconds) / 3 else { return }
+            requestedAt = .now
+            guard try await client.call(.leaseKeepAlive, .with { $0.id = response.id }).ttl > 0 else { throw Expired() }
         }
 
         /// Creates a key under `name/`, waits until all keys created there before it are deleted, and runs `body`. Then revokes the
@@ -69,8 +74,22 @@ extension V3 {
             throw Expired()
         }
 
+        /// Revokes the lease. Unlike other writes, that is repeated, because no other client uses this lease.
         private func close(within timeout: Duration) async throws {
-            _ = try await client.call(.leaseRevoke, .with { $0.id = lease }, timeout: timeout)
+            let deadline = ContinuousClock.now + timeout
+            var isRepeated = false
+            while true {
+                do {
+                    let timeout = min(client.callTimeout, deadline - .now)
+                    _ = try await client.call(.leaseRevoke, .with { $0.id = lease }, timeout: timeout)
+                    return
+                } catch CallError.rejected(_, let message) where isRepeated && message.hasSuffix("lease not found") {
+                    return
+                } catch let failure as CallError where failure.isTransient && .now + Self.retryDelay < deadline {
+                    isRepeated = true
+                    try await Task.sleep(for: Self.retryDelay)
+                }
+            }
         }
 
         private func enqueue(_ name: String, value: [UInt8]) async throws -> Claim {
@@ -122,7 +141,7 @@ extension V3 {
                 } catch is CallError {
                     // The renewals decide whether the session outlasts this.
                 }
-                try await Task.sleep(for: Self.rewatchDelay)
+                try await Task.sleep(for: Self.retryDelay)
             }
         }
 

@@ -71,6 +71,7 @@ extension V3 {
                 } catch let failure as CallError where failure.isTransient && !isConsuming {
                     // The client turns to another member, or to the same one once it is back.
                     cancellation = nil
+                    mayLogIn = true
                 }
                 if let cancellation {
                     _ = try await consume(cancellation)

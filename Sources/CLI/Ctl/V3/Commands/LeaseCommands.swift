@@ -74,13 +74,12 @@ extension V3 {
                     fields: ["\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(seconds)"],
                     json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
             }
-            let sentAt = ContinuousClock.now
             let first = try await call(.leaseKeepAlive, .with { $0.id = id }, with: client)
             if first.ttl > 0 {
                 try printRenewal(first)
                 if invocation.flags.bool("once") { return }
                 do {
-                    try await client.keepAlive(lease: id, seconds: first.ttl, since: sentAt, onRenewal: printRenewal)
+                    try await client.keepAlive(lease: id, seconds: first.ttl, since: .now, onRenewal: printRenewal)
                 } catch let failure as CallError {
                     throw CommandError(
                         v3:
