@@ -29,7 +29,11 @@ extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBacke
     package var isV2AuthEnabled: Bool { view.authStores.v2.isEnabled }
     package var isV3AuthEnabled: Bool { view.authStores.v3.isEnabled }
     package var storeBytes: (total: UInt64, inUse: UInt64) { view.storeBytes }
-    package var freeDiskBytes: UInt64? { link.survey.latest.freeBytes.map(UInt64.init(clamping:)) }
+    /// Includes the space of copies in transit, which are temporary or give way.
+    package var freeDiskBytes: UInt64? {
+        let facts = link.survey.latest
+        return facts.freeBytes.map { UInt64(clamping: $0 + facts.transferBytes) }
+    }
 
     package var maxStoreBytes: UInt64 {
         if (1..<UInt64.max).contains(view.quotaBytes) { return view.quotaBytes }

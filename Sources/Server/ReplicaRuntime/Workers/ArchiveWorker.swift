@@ -13,7 +13,7 @@ import Workers
 
 /// The history thread, which runs the steps of the `Archiver` and gives its long work threads of their own.
 ///
-/// `@unchecked Sendable`: `archiver` is confined to its thread once that has started; the rest is Sendable itself.
+/// `@unchecked Sendable`: `archiver` and `deletionStalledSince` are confined to the thread once that has started; the rest is Sendable itself.
 package final class ArchiveWorker: @unchecked Sendable {
     private enum Item: Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
@@ -43,6 +43,7 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     package let writer: HistoryWriter
     private let archiver: Archiver
+    private var deletionStalledSince: Int64?
     private let volume: String
     private let shared = Shared()
     private let published = Mutex(ArchiverStatus())
@@ -51,6 +52,8 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     /// The time that a shutdown waits for the archive.
     private static let drainNanoseconds = 5 * HistorySettings.second
+
+    private static let deletionGraceNanoseconds = 10 * HistorySettings.second
 
     /// Does no I/O that grows with the history.
     package init(
@@ -147,7 +150,7 @@ package final class ArchiveWorker: @unchecked Sendable {
         ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
-        archiver.step(at: time, neededBytes: max(requests.map(\.bytes).max() ?? 0, bytesNeededForDeletion))
+        archiver.step(at: time, neededBytes: max(requests.map(\.bytes).max() ?? 0, bytesNeededForDeletion(at: time.monotonic)))
         published.withLock { $0 = archiver.status }
         let archived = archiver.status.destinations.map { max($0.index, $0.baseIndex) }.min() ?? .max
         appliedTimes.withLock { $0.discard(upTo: archived) }
@@ -155,9 +158,14 @@ package final class ArchiveWorker: @unchecked Sendable {
     }
 
     /// The free space that a stalled deletion may need: the size of the store, and half of it again if that is mostly keys.
-    private var bytesNeededForDeletion: Int {
-        guard shared.freezer.withLock({ $0 })?.flushWorker?.isDeletionStalled == true else { return 0 }
+    ///
+    /// At the quota, the second figure costs the whole history. It counts only once the first has not helped.
+    private func bytesNeededForDeletion(at now: Int64) -> Int {
+        let isStalled = shared.freezer.withLock { $0 }?.flushWorker?.isDeletionStalled == true
+        deletionStalledSince = isStalled ? deletionStalledSince ?? now : nil
+        guard let since = deletionStalledSince else { return 0 }
         let store = writer.progress.stateBytes
+        guard now - since >= Self.deletionGraceNanoseconds else { return store }
         // The history ignores a need that it cannot meet.
         let attainable = (FileOperations.freeBytes(volume) ?? 0) + archiver.status.bytes - 1 << 20
         return max(store, min(store + store / 2, attainable))

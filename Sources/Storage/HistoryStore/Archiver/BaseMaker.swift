@@ -111,9 +111,13 @@ struct BaseMaker {
             position = StateMark(try reader.state()).position
             timeline = try reader.timeline()
         }
-        let input = Zstd.Input(path: "a base snapshot", size: Int(source.size)) { (offset, count) throws(StorageError) in
-            // The compressed size is not known in advance, and writes must not find the disk full.
-            guard FileOperations.freeBytes(path) ?? .max >= SpaceBudget.headroomBytes else { throw .diskFull(path) }
+        let size = Int(source.size)
+        let input = Zstd.Input(path: "a base snapshot", size: size) { (offset, count) throws(StorageError) in
+            // The compressed size is not known in advance, so the first part stands for the rest. A copy that cannot fit must end
+            // before it has displaced the history, and writes must not find the disk full.
+            let ratio = offset > size / 16 ? Double(FileOperations.size(path) ?? 0) / Double(offset) : 0
+            let needed = Int(min(ratio, 1) * Double(size - offset)) + SpaceBudget.headroomBytes
+            guard FileOperations.freeBytes(path) ?? .max >= needed else { throw .diskFull(path) }
             do { return try source.read(UInt64(offset), count) } catch { throw error as? StorageError ?? .failed("\(error)") }
         }
         try Zstd.compress(input, to: path, cancellation)
