@@ -19,6 +19,9 @@ package struct LogEndMarker {
     var vote: MemberID
     var last: Index
 
+    /// The location in the errors of `require`.
+    package static let shortLogLocation = "its end"
+
     private func words(_ member: MemberID) -> [UInt64] {
         var checksum = CRC32C()
         for word in [member.value, term.value, vote.value, last.value] { checksum.update(word) }
@@ -47,7 +50,7 @@ package struct LogEndMarker {
         let loss = "the log had reached entry \(marker.last) in term \(marker.term), and ends at \(last) in term \(state.term)"
         let advice = "Put the file back, restore a backup, or remove this member from its cluster and add it again"
         throw .corrupted(
-            file: file + "-wal", location: "its end",
+            file: file + "-wal", location: shortLogLocation,
             reason: "it was removed or truncated, or copied while the member ran, and acknowledged writes or a vote are lost: "
                 + "\(loss). \(advice). "
                 + "For a cluster of one member, \(StorageError.corruptLogRemedy)")
@@ -57,7 +60,7 @@ package struct LogEndMarker {
     private static func requireWALOrMarker(of log: String) throws(StorageError) {
         if FileOperations.exists(LogFiles.endMarkerPath(of: log)) || FileOperations.size(log + "-wal") ?? 0 > 0 { return }
         throw .corrupted(
-            file: log + "-wal", location: "its end",
+            file: log + "-wal", location: shortLogLocation,
             reason:
                 "it is missing, and so is \(LogFiles.endMarkerPath(of: log)), so acknowledged writes may be lost. Put both back. "
                 + "If the member was stopped cleanly, nothing is lost. To confirm that, run: touch \(LogFiles.endMarkerPath(of: log))"

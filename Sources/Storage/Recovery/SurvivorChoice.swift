@@ -1,5 +1,6 @@
 import Members
 import Raft
+import RaftLog
 import StateTransfer
 import StorageFiles
 
@@ -8,6 +9,8 @@ package struct Survivor: Sendable {
     /// A reason not to continue from a directory. The raw values appear in JSON output.
     package enum Exclusion: String, Sendable {
         case unreadable, corrupt, diverged, removed, otherCluster
+        /// The log is sound, but ends too early, as in a copy of a running member.
+        case incomplete
     }
 
     package let path: String
@@ -33,8 +36,10 @@ package struct Survivor: Sendable {
             let marker = CorruptionMarker(in: directory)
             do { status = try DirectoryStatus(path, progress: progress) } catch { exclude(as: .corrupt, error) }
             if marker.exists { exclusion = (.corrupt, marker.reason ?? "it waits to be healed") }
-            if let finding = findings.first(where: { !$0.file.hasPrefix(directory.history) }) {
-                exclusion = (.corrupt, finding.description)
+            let defects = findings.filter { !$0.file.hasPrefix(directory.history) }
+            if let finding = defects.first {
+                let isShort = defects.count == 1 && finding.location == LogEndMarker.shortLogLocation && exclusion == nil
+                exclusion = (isShort ? .incomplete : .corrupt, finding.description)
             }
             if marker.isDiverged { exclusion = (.diverged, "its state differs from that of the majority") }
         } catch { exclude(as: .unreadable, error) }
@@ -100,9 +105,11 @@ package struct SurvivorChoice: Sendable {
         (survivors, best, self.isAmbiguous) = (found, newest.first { $0.member?.isLearner == false } ?? newest.first, isAmbiguous)
     }
 
-    /// The corrupt directories whose logs have entries that `best` lacks, or all of them if there is no `best`.
+    /// The corrupt and incomplete directories whose logs have entries that `best` lacks, or all of them if there is no `best`.
     package var corruptAhead: [Survivor] {
-        survivors.filter { one in one.exclusion?.kind == .corrupt && !isAmbiguous && (best.map(one.isAhead) ?? true) }
+        survivors.filter { one in
+            [.corrupt, .incomplete].contains(one.exclusion?.kind) && !isAmbiguous && (best.map(one.isAhead) ?? true)
+        }
     }
 
     /// Whether the usable directories include a majority of the voters, so that they can elect a leader as they are.

@@ -93,6 +93,12 @@ final class SourceKindTests {
         #expect(try kind.warning.map { page.contains(try Regex($0)) } ?? true, "\(page)")
     }
 
+    @Test func choiceOfASurvivorCallsACopyIncompleteAndNotCorrupt() throws {
+        let copy = try makeSource(.copied)
+        let text = try Program.etcliteutl("status", copy, testDir("missing")).text
+        #expect(text.contains("excluded, incomplete") && text.contains("--to now") && !text.contains("is corrupt"), "\(text)")
+    }
+
     private func isRight(_ text: String, of command: Command, on kind: Kind) throws -> Bool {
         func has(_ pattern: String) throws -> Bool { text.contains(try Regex(pattern)) }
         if kind.isLive, command.traits.contains(.needsStoppedSource) { return try has("a server is running") }

@@ -80,6 +80,13 @@ struct SurvivorReport {
             ]
         }
         let repairs = choice.corruptAhead.map { survivor in
+            guard survivor.exclusion?.kind != .incomplete else {
+                return Step(
+                    text:
+                        "\(survivor.path) lacks the end of its log, and may still have the latest entries. Prefer the original, if it "
+                        + "is a copy. Otherwise this makes a new cluster of one from it:",
+                    commands: ["etcliteutl replay \(SafeText.shellQuoted(survivor.path)) --to now --into NEW"])
+            }
             let remedy = Remedy(survivor.corruption ?? .state(canReplay: true), of: survivor.path)
             let loss = choice.best == nil ? "is corrupt" : "is corrupt, but has later entries, which may have been acknowledged"
             return Step(

@@ -78,6 +78,7 @@ final class UndeleteCommand {
         let status = try await cluster.status()
         revision = status.revision
         reader = try await DeletionReader(invocation, target: cluster)
+        for flag in ["since", "until"] { try await reader.history.requireUnambiguous(invocation.moment(flag)) }
         if !flags.bool("other-cluster") { try await reader.catchUp(with: revision) }
         try await reader.files?.requireSameCluster(as: cluster, flags: flags, needsProof: true)
         if !invocation.arguments.isEmpty {
