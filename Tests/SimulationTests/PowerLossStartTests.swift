@@ -4,6 +4,7 @@ import RaftLog
 import Simulation
 import StateStore
 import StorageFiles
+import TestSupport
 import Testing
 import V2Store
 
@@ -87,14 +88,15 @@ struct PowerLossStartTests {
     private func losePowerAtEachCall<Store>(prepare: () throws -> Store, erase: (Store) throws -> Void, check: () throws -> Void)
         throws
     {
-        var (seed, hasCrashed) = (UInt64(8), true)
+        let seedsPerCall = UInt64(Soak.count(2, soak: 8))
+        var (seed, hasCrashed) = (seedsPerCall, true)
         while hasCrashed {
             try FileSystem.$simulated.withValue(SimulatedDisk.files) {
                 let disk = SimulatedDisk(seed: seed)
                 defer { extendLifetime(disk) }
                 do {
                     let store = try prepare()
-                    disk.crash("/sim/m", afterCalls: seed / 8, seed: seed, keep: seed % 2 == 0 ? .any : .subset)
+                    disk.crash("/sim/m", afterCalls: seed / seedsPerCall, seed: seed, keep: seed % 2 == 0 ? .any : .subset)
                     let result = Result { try erase(store) }
                     hasCrashed = disk.hasCrashed("/sim/m")
                     guard hasCrashed else { return try result.get() }
@@ -103,7 +105,7 @@ struct PowerLossStartTests {
             }
             seed += 1
         }
-        #expect(seed / 8 > 12, "the erasure has written something")
+        #expect(seed / seedsPerCall > 12, "the erasure has written something")
     }
 
     @Test func powerLossWhileErasingLeavesTheStateIntact() throws {
