@@ -78,8 +78,10 @@ struct DefaultQuotaTests {
         try absent.stop()
         let client = V3JSONClient(port: leader.port)
         let last = try status("raftIndex", of: leader.port)
+        // The log of a store this large is retained by its bytes, and the alarm admits only deletions.
+        let absentKey = V3JSONClient.base64(String(repeating: "k", count: Self.valueBytes))
         let isCompacted = try eventually(within: 60) {
-            _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64("absent")])
+            _ = try client.call("kv/deleterange", ["key": absentKey])
             return cluster.running.allSatisfy { $0.compactedIndex > last }
         }
         try #require(isCompacted)

@@ -195,10 +195,11 @@ final class ReplicaLog: Sendable {
             let advice = "delete keys and run etclitectl compaction, or enlarge the volumes, or remove other files from them"
             storage.warning("raising the NOSPACE alarm: the disks allow a store of \(bytes) bytes; \(advice)")
         case .storeExemptFromCap(let bytes):
-            storage.warning(
+            let text =
                 "this store keeps the quota of release 1.1, because it was near or above the default quota of \(bytes) bytes, so a "
-                    + "large deletion or a snapshot may not fit on the volume; enlarge the volume to more than three times the "
-                    + "store and restart, or shrink the store and set --quota-backend-bytes=\(bytes)")
+                + "large deletion or a snapshot may not fit on the volume; enlarge the volume to more than three times the "
+                + "store and restart, or shrink the store and set --quota-backend-bytes=\(bytes)"
+            storage.warning("\(text)")
         case .recovered: storage.notice("this member has recovered: writes are accepted")
         }
     }
