@@ -1,4 +1,4 @@
-# The tests that need an optimized build, which is too slow to make for every change.
+# The tests that are too slow for every change: those that need an optimized build, and all tests at their full sizes.
 name: Scheduled
 
 on:
@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        build: [optimized, tsan]
+        build: [optimized, tsan, soak]
     runs-on: ubuntu-latest
     timeout-minutes: 240
     container:
@@ -32,9 +32,12 @@ jobs:
       - uses: ./.github/actions/cache-build
         with:
           name: unoptimized
-      - uses: ./.github/actions/cache-build
+      - if: matrix.build != 'soak'
+        uses: ./.github/actions/cache-build
         with:
           name: ${{ matrix.build }}
+      - if: matrix.build == 'soak'
+        run: WANT_CLIENTS=1 tools/soak tests
       - if: matrix.build == 'tsan'
         run: tools/test --tsan
       - if: matrix.build == 'optimized'

@@ -22,15 +22,15 @@ struct EventsTrialTests {
         func keys(in store: ManualMember) throws -> [String] { try V3JSONClient(port: store.port).range("/").states.map(\.key) }
 
         try #require(try kubernetes.kubectl("create", "deployment", "before", "--image=web").succeeded)
-        try #require(eventually(within: 180) { hasEvent(of: "before") }, "\(kubernetes.log)")
+        try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
         events.kill()
         try kubernetes.create("ConfigMap", ["meanwhile"])
         #expect(try eventually { try kubernetes.kubectl("get", "--raw", "/livez").text.contains("[-]etcd-override") })
         try events.spawn([events])
         try events.awaitReady()
-        try #require(eventually(within: 180) { hasEvent(of: "before") }, "\(kubernetes.log)")
+        try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
         try #require(try kubernetes.kubectl("create", "deployment", "after", "--image=web").succeeded)
-        try #require(eventually(within: 180) { hasEvent(of: "after") }, "\(kubernetes.log)")
+        try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "after") }, "\(kubernetes.log)")
 
         let (ours, theirs) = (try keys(in: events), try keys(in: etcd))
         #expect(ours.count >= 2 && ours.allSatisfy { $0.hasPrefix("/registry/events/") }, "\(ours)")

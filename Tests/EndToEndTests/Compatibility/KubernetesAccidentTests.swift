@@ -10,8 +10,8 @@ import Testing
 struct KubernetesAccidentTests {
     /// `tools/release` runs them all.
     private let scenarios =
-        ["helm:finished", "files:begun", "namespace:stopping"]
-        + (Soak.isEnabled ? ["helm:begun", "files:finished", "namespace:begun", "namespace:finished"] : [])
+        ["helm:finished", "namespace:stopping"]
+        + (Soak.isEnabled ? ["files:begun", "helm:begun", "files:finished", "namespace:begun", "namespace:finished"] : [])
 
     @Test func oneCommandMakesTheWorkloadsRunAgain() throws {
         let store = try RevertFixture()

@@ -19,7 +19,9 @@ struct KubernetesTests {
         // The controllers use watches, and a lease for leader election.
         let deployed = try kubernetes.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=3")
         #expect(deployed.succeeded, "\(deployed.text)")
-        #expect(try eventually(within: 180) { try kubernetes.names("pods").count == 3 }, "\(kubernetes.log)")
+        #expect(
+            try eventually(within: 180, pause: ControlPlane.pollSeconds) { try kubernetes.names("pods").count == 3 },
+            "\(kubernetes.log)")
 
         let watch = try kubernetes.watch("configmaps")
         defer { watch.kill() }
@@ -40,7 +42,7 @@ struct KubernetesTests {
         // A write that was in flight during the kill is not resent, so retry here.
         var tries = 0
         #expect(
-            try eventually(within: 180) {
+            try eventually(within: 180, pause: ControlPlane.pollSeconds) {
                 tries += 1
                 return try kubernetes.kubectl("label", "--overwrite", "namespace", "default", "tries=\(tries)").succeeded
             }, "\(kubernetes.log)")
@@ -56,6 +58,8 @@ struct KubernetesTests {
 
         // Deleting the deployment garbage-collects its replica sets and pods.
         #expect(try kubernetes.kubectl("delete", "deployment", "web").succeeded)
-        #expect(try eventually(within: 180) { try kubernetes.names("pods,replicasets").isEmpty }, "\(kubernetes.log)")
+        #expect(
+            try eventually(within: 180, pause: ControlPlane.pollSeconds) { try kubernetes.names("pods,replicasets").isEmpty },
+            "\(kubernetes.log)")
     }
 }

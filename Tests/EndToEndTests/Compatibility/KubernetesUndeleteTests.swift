@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// All scenarios share one control plane, and their deletions overlap, so each undelete must also tell its own from the others.
@@ -34,6 +35,7 @@ private final class UndeleteRehearsal {
         namespaces,crds,configmaps,secrets,serviceaccounts,services,endpoints,limitranges,resourcequotas,networkpolicies,ingresses,pdb,\
         roles,rolebindings,deployments,replicasets,pods,statefulsets,daemonsets,controllerrevisions,pvc,jobs,cronjobs,caches,databases
         """
+    private static let databaseCount = Soak.count(15, soak: 150)
     private static let policies = ["background", "foreground", "orphan"]
     private static let namespaces = ["shop", "held", "vault"]
 
@@ -73,7 +75,7 @@ private final class UndeleteRehearsal {
         try undeleteEverything()
         try awaitGarbageCollector()
         var differences: [String] = []
-        let isSettled = try eventually(within: 60) {
+        let isSettled = try eventually(within: 60, pause: ControlPlane.pollSeconds) {
             let found = try objects()
             differences = Set(found.keys).union(expected.keys).sorted().filter { found[$0] != expected[$0] }
                 .map { "\($0): \(expected[$0] ?? "absent") became \(found[$0] ?? "absent")" }
@@ -122,7 +124,7 @@ private final class UndeleteRehearsal {
             "get -n shop replicasets -o", "jsonpath=name: {.items[0].metadata.name}, uid: {.items[0].metadata.uid}")
         let owners = "ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, \(owner)}]"
         try create(["{apiVersion: v1, kind: ConfigMap, metadata: {name: nested, namespace: shop, \(owners)}}"])
-        try createDatabases((0..<150).map { "db\($0)" })
+        try createDatabases((0..<Self.databaseCount).map { "db\($0)" })
         try wait {
             try count("pods/") == 5 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1
         }
@@ -147,7 +149,7 @@ private final class UndeleteRehearsal {
     private func undeleteEverything() throws {
         let listed = try ["pg", "other", "apps", "held"].map { try kube("deleted --since 1h -n \($0)") }.joined()
         let lines = [
-            "deleted  crd databases.example.com  with 430 configmaps, 150 databases.example.com",
+            "deleted  crd databases.example.com  with \(130 + 2 * Self.databaseCount) configmaps, \(Self.databaseCount) databases.example.com",
             "deleted  rolebindings reader -n other",
             "background -n apps  with 3 pods, 1 replicasets", "foreground -n apps  with 3 pods, 1 replicasets",
             "orphan -n apps  with 1 orphaned",
@@ -229,7 +231,9 @@ private final class UndeleteRehearsal {
     }
 
     private func wait(line: Int = #line, until condition: () throws -> Bool) throws {
-        guard try eventually(within: 180, condition) else { throw Failure("timeout in line \(line): \(kubernetes.log)") }
+        guard try eventually(within: 180, pause: ControlPlane.pollSeconds, condition) else {
+            throw Failure("timeout in line \(line): \(kubernetes.log)")
+        }
     }
 
     /// Returns the UIDs.

@@ -94,18 +94,18 @@ struct PatroniTests {
 
         // Switch over on request.
         #expect(
-            try eventually(within: 30) {
+            try eventually(within: 30, pause: PatroniNode.pollSeconds) {
                 try one.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
             })
         let switchover = try one.patronictl("switchover", "--master", "one", "--candidate", "two", "--force", "demo")
         #expect(switchover.text.contains("Successfully switched over to \"two\""), "\(switchover.text)")
         try awaitLeader("two", nodes)
         #expect(
-            try eventually(within: 60) {
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) {
                 try two.query("create table if not exists t (x int); select pg_is_in_recovery()").hasSuffix("f")
             })
         #expect(
-            try eventually(within: 60) {
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) {
                 try two.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
             }, "\(one.log.suffix(3000))")
 
@@ -114,7 +114,9 @@ struct PatroniTests {
         two.kill()
         try awaitLeader("one", nodes)
         #expect(try node("leader")?.createdIndex ?? 0 > last.modifiedIndex ?? 0)
-        #expect(try eventually(within: 60) { try one.query("select pg_is_in_recovery()") == "f" }, "\(one.log.suffix(3000))")
+        #expect(
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) { try one.query("select pg_is_in_recovery()") == "f" },
+            "\(one.log.suffix(3000))")
     }
 }
 
@@ -173,20 +175,22 @@ struct PatroniV3Tests {
         try leader.awaitReady()
 
         #expect(
-            try eventually(within: 60) {
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) {
                 try one.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
             })
         let switchover = try one.patronictl("switchover", "--master", "one", "--candidate", "two", "--force", "demo")
         #expect(switchover.text.contains("Successfully switched over to \"two\""), "\(switchover.text)")
         try awaitLeader("two")
         #expect(
-            try eventually(within: 60) {
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) {
                 try two.query("select count(*) from pg_stat_replication where state = 'streaming'") == "1"
             }, "\(one.log.suffix(3000))")
 
         two.kill()
         try awaitLeader("one")
-        #expect(try eventually(within: 60) { try one.query("select pg_is_in_recovery()") == "f" }, "\(one.log.suffix(3000))")
+        #expect(
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) { try one.query("select pg_is_in_recovery()") == "f" },
+            "\(one.log.suffix(3000))")
     }
 }
 
@@ -203,7 +207,9 @@ struct PatroniFrozenLeaderTests {
         let primary = try PatroniNode("one", in: testDir, api: api, etcd: etcd)
         let replica = try PatroniNode("two", in: testDir, api: api, etcd: etcd)
         try primary.start()
-        try #require(try eventually(within: 90) { try primary.query("select pg_is_in_recovery()") == "f" }, "\(primary.log)")
+        try #require(
+            try eventually(within: 90, pause: PatroniNode.pollSeconds) { try primary.query("select pg_is_in_recovery()") == "f" },
+            "\(primary.log)")
         try replica.start()
         try #require(eventually(within: 90) { replica.log.contains("a secondary, and following a leader") }, "\(replica.log)")
 
@@ -213,7 +219,9 @@ struct PatroniFrozenLeaderTests {
         let disk = try #require(disks[used.name])
         try disk.whileFrozen {
             primary.kill()
-            let isPromoted = try eventually(within: 120) { try replica.query("select pg_is_in_recovery()") == "f" }
+            let isPromoted = try eventually(within: 120, pause: PatroniNode.pollSeconds) {
+                try replica.query("select pg_is_in_recovery()") == "f"
+            }
             #expect(isPromoted, "\(replica.log.suffix(3000))")
             // It must also keep its lock once the member is out of service.
             try used.awaitLog("does not answer")

@@ -10,10 +10,7 @@ struct DefaultQuotaTests {
     /// Puts a new key with a value that does not compress.
     private func put(through port: UInt16) throws -> Bool {
         let random = try #require(FileHandle(forReadingAtPath: "/dev/urandom"))
-        let key = V3JSONClient.base64("/fill/" + UUID().uuidString)
-        let value = random.readData(ofLength: Self.valueBytes).base64EncodedString()
-        return try HTTPClient(port: port).request("POST", "/v3/kv/put", json: #"{"key":"\#(key)","value":"\#(value)"}"#).status
-            == 200
+        return try GRPCWriter(port: port).put("/fill/" + UUID().uuidString, random.readData(ofLength: Self.valueBytes)) != nil
     }
 
     private func hasAlarm(_ port: UInt16) throws -> Bool {

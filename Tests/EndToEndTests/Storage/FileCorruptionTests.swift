@@ -8,7 +8,7 @@ import Testing
 struct FileCorruptionTests {
     private static let files = ["log.db", "log.db-wal", "tree.db", "tree.db-wal"]
     /// The number of bytes to flip in each file, one per run. Runs beyond the minimum happen only while few flips were detected.
-    private static let minFlips = Soak.count(8, soak: maxFlips)
+    private static let minFlips = Soak.count(4, soak: maxFlips)
     private static let maxFlips = 40
 
     /// The result of starting a server on a corrupt directory.

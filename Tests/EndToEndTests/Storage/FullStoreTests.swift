@@ -4,12 +4,9 @@ import Testing
 
 @Suite("A store that fills its disks", .blocking)
 struct FullStoreTests {
-    private let value = String(repeating: "dmFs", count: 65_000)
+    private let value = String(repeating: "val", count: 65_000)
 
-    private func put(through port: UInt16) throws -> Bool {
-        try HTTPClient(port: port).request("POST", "/v3/kv/put", json: #"{"key":"aw==","value":"\#(value)"}"#).status
-            == 200
-    }
+    private func put(through port: UInt16) throws -> Bool { try V3JSONClient(port: port).put("k", value) != nil }
 
     @discardableResult
     private func control(_ port: UInt16, _ arguments: String...) throws -> String {

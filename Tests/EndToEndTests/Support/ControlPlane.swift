@@ -14,6 +14,9 @@ final class ControlPlane {
 
     static var hasHelm: Bool { access(binDirectory + "helm", X_OK) == 0 }
 
+    /// The pause between two checks with `kubectl`, each of which takes CPU time from the processes that it waits for.
+    static let pollSeconds = 0.7
+
     private let directory: String
     private let configuration: String
     private let arguments: [String]
@@ -70,7 +73,7 @@ final class ControlPlane {
     }
 
     private func awaitReady() throws {
-        guard try eventually(within: 240, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
+        guard try eventually(within: 240, pause: Self.pollSeconds, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
             throw Failure("kube-apiserver is not ready: \(log)")
         }
     }

@@ -73,6 +73,9 @@ final class PatroniNode {
         try Run("patronictl", ["-c", directory + "/patroni.yml"] + arguments, seconds: 60)
     }
 
+    /// The pause between two checks with `query`, each of which starts two processes.
+    static let pollSeconds = 0.5
+
     /// Runs a query that returns a single value.
     func query(_ sql: String) throws -> String {
         try Run((Self.binDirectory ?? "") + "/psql", ["-h", "127.0.0.1", "-p", "\(port)", "-U", "postgres", "-Atc", sql]).text

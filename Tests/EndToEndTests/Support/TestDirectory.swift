@@ -91,12 +91,14 @@ enum Files {
 var monotonicSeconds: Double { Double(DispatchTime.now().uptimeNanoseconds) / 1e9 }
 
 /// Polls until `condition` holds, less often the longer it takes. Returns false on timeout.
-func eventually(within seconds: Double = 30, _ condition: () throws -> Bool) rethrows -> Bool {
+///
+/// - Parameter pause: The seconds between two checks, for a condition that is costly. By default they grow to 0.05.
+func eventually(within seconds: Double = 30, pause: Double? = nil, _ condition: () throws -> Bool) rethrows -> Bool {
     let start = monotonicSeconds
     while true {
         if try condition() { return true }
         let elapsed = monotonicSeconds - start
         guard elapsed < seconds else { return false }
-        usleep(UInt32(min(max(elapsed / 10, 0.005), 0.05) * 1e6))
+        usleep(UInt32((pause ?? min(max(elapsed / 10, 0.005), 0.05)) * 1e6))
     }
 }

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 
 /// A minimal client for the v3 JSON gateway. Keys and values are strings.
 final class V3JSONClient {
@@ -10,8 +11,15 @@ final class V3JSONClient {
     }
 
     private let client: HTTPClient
+    private let writer: GRPCWriter
 
-    init(port: UInt16, timeoutSeconds: Int = 60) { client = HTTPClient(port: port, timeoutSeconds: timeoutSeconds) }
+    /// Outside the soak, `put` sends a larger value through gRPC. Use `call` to test the gateway with one.
+    private static let maxJSONValueBytes = Soak.count(30_000, soak: .max)
+
+    init(port: UInt16, timeoutSeconds: Int = 60) {
+        client = HTTPClient(port: port, timeoutSeconds: timeoutSeconds)
+        writer = GRPCWriter(port: port, timeoutSeconds: timeoutSeconds)
+    }
 
     /// Returns the response body, or nil if the server reports an error, including an unknown outcome.
     func call(_ name: String, _ body: [String: Any]) throws -> [String: Any]? {
@@ -23,6 +31,7 @@ final class V3JSONClient {
 
     /// Returns the revision of the put, or nil if it failed.
     func put(_ key: String, _ value: String, lease: String? = nil) throws -> Int64? {
+        if lease == nil, value.utf8.count > Self.maxJSONValueBytes { return try writer.put(key, Data(value.utf8)) }
         var body = ["key": Self.base64(key), "value": Self.base64(value)]
         body["lease"] = lease
         return try call("kv/put", body).flatMap(Self.revision)
