@@ -359,8 +359,10 @@ async def all_at_once(verb, credentials, requests):
 async def old_values():
     """Small writes replace values that together exceed the member's memory, while a watch asks for previous values."""
     keys = [b"/u/old/%d" % number for number in range(200)]
+    _, writer = await connect(Channel(reads=True))
     for key in keys:
-        http("POST", "/v3/kv/put", {"key": key, "value": bytes(1_400_000)}, TOKENS["role"])
+        put = writer.start("GRPC", "/etcdserverpb.KV/Put", TOKENS["role"], framed({"1": key, "2": bytes(1_400_000)}))
+        assert await until(lambda: put.end) and put.size, put.end
     _, channel = await connect(Channel(reads=True))
     watch = channel.start("GRPC", "/etcdserverpb.Watch/Watch", TOKENS["role"], framed({"1": {"1": keys[-1], "6": 1}}), ends=False)
     assert await until(lambda: watch.size)
