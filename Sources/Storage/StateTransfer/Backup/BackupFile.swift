@@ -1,3 +1,4 @@
+import Glibc
 import Members
 import Raft
 import RaftLog
@@ -203,7 +204,9 @@ package enum BackupFile {
         _ file: String, to path: String, isTemporary: Bool = false, _ cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(file, followLinks: true)
-        if !isTemporary || (try? FileOperations.rename(file, to: path)) == nil { try FileOperations.copy(file, to: path) }
+        // Like a copy, the new name is synced only when the caller publishes the result. A rename fails across file systems.
+        let isMoved = isTemporary && (FileSystem.simulated?.rename(file, path) ?? (rename(file, path) == 0))
+        if !isMoved { try FileOperations.copy(file, to: path) }
         // Verify the copy, because the original could be modified concurrently.
         let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in try verify(path, cancellation) }
         do {
