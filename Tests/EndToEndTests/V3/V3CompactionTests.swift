@@ -93,8 +93,7 @@ struct V3CompactionTests {
         let server = try Server(testDir("data"))
         let client = V3JSONClient(port: server.port)
         func put(_ key: String, bytes: Int) throws -> Int64 {
-            let request = ["key": V3JSONClient.base64(key), "value": V3JSONClient.base64(String(repeating: "v", count: bytes))]
-            return try #require(try client.call("kv/put", request).flatMap(V3JSONClient.revision))
+            try #require(try client.put(key, String(repeating: "v", count: bytes)))
         }
         func query(_ sql: String) -> String { (try? Program.sqlite3(testDir("data/member/tree.db"), sql).text) ?? "" }
         // The backup must not fit into the sockets' buffers.
