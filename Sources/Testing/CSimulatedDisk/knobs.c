@@ -166,6 +166,8 @@ int etclite_disk_rename(const char *old_path, const char *new_path) {
     inode *node = file_at(old_path);
     if (node == NULL) return etclite_disk_kind(old_path) == 2 ? move_directory(old_path, new_path) : -1;
     volume *volume = etclite_volume_of(old_path);
+    /* As with EXDEV on a real system. */
+    if (etclite_volume_of(new_path) != volume) return -1;
     etclite_change_name(volume, new_path, node, 1);
     etclite_change_name(volume, old_path, NULL, 0);
     return 0;
