@@ -92,6 +92,8 @@ int etclite_page_decode(vfs_file *database, unsigned char *page, uint32_t number
     if (number == 1 && page[WRITE_VERSION] == VERSION_SEALED) {
         page[WRITE_VERSION] = VERSION_WAL;
         database->is_sealed = 1;
+        /* SQLite copies this page into a rollback journal, which another program may write back as it is. */
+        etclite_page_checksum_set(page, database->page_bytes, number);
     }
     return SQLITE_OK;
 }

@@ -1,4 +1,5 @@
 import Foundation
+import SQLite
 import Testing
 
 @Suite("Backups and ordinary accidents", .blocking)
@@ -17,12 +18,19 @@ struct BackupAccidentTests {
         try Program.sqlite3(directory + "/member/tree.db", "SELECT count(*) FROM v3_keys").text
     }
 
-    @Test func shellCannotWriteToBackupsOrClosedHistoryFiles() throws {
+    @Test func shellCannotWriteToBackupsOrHistoryFiles() throws {
         try Program.skipUnlessInstalled("sqlite3")
         let server = try startWithKeys()
         try #require(try Program.etcliteutl("backup", "--endpoints", "127.0.0.1:\(server.port)", testDir("hot.db")).succeeded)
-        try server.stop()
+        // These are the bytes that etcd's `etcdctl` saves.
+        try Files.write(try server.client().request("GET", "/etclite/backup").body, to: testDir("download.db"))
+        let written = HistoryFiles(of: server)
+        try #require(try server.client().put("/last", "the last write").isSuccess)
         try #require(try Program.etcliteutl("backup", server.directory, testDir("cold.db")).succeeded)
+        try #require(eventually { written.contains("the last write") })
+        let openSegment = written.path + "/" + (try #require(written.open.first))
+        #expect(try Run("sqlite3", ["-cmd", ".timeout 10000", openSegment, "ANALYZE"]).text.contains("readonly"))
+        try server.stop()
         // The history of a restored member begins with a base snapshot.
         try #require(try Program.etcliteutl("restore", testDir("cold.db"), "--data-dir", testDir("restored")).succeeded)
         let restored = try Server(testDir("restored"), flags: ["--archive-dir", testDir("archive"), "--archive-interval", "1s"])
@@ -30,7 +38,7 @@ struct BackupAccidentTests {
         try restored.stop()
         let history = HistoryFiles(of: restored)
         let recorded = try [#require(history.closed.first), #require(history.bases.first)].map { history.path + "/" + $0 }
-        for file in [testDir("hot.db"), testDir("cold.db")] + recorded {
+        for file in ["hot.db", "cold.db", "download.db"].map({ testDir($0) }) + recorded {
             let before = try Files.read(file)
             for statement in ["ANALYZE", "VACUUM", "PRAGMA journal_mode=WAL"] {
                 #expect(try Program.sqlite3(file, statement).text.contains("readonly"), "\(statement) in \(file)")
@@ -41,11 +49,19 @@ struct BackupAccidentTests {
         #expect(try keyCount(in: testDir("new")) == "5\n")
     }
 
-    /// The bytes of a download are what etcd's `etcdctl` saves, and what 1.1 did.
+    /// A backup as release 1.1 wrote it: its header has the write version 1.
+    private func removingSeal(from backup: [UInt8]) -> [UInt8] {
+        let pageBytes = Int(backup[16]) << 8 | Int(backup[17])
+        var first = Array(backup[..<pageBytes])
+        first[18] = 1
+        PageChecksum.set(&first, number: 1)
+        return first + backup[pageBytes...]
+    }
+
     @Test func salvageRecoversUnsealedBackupThatShellHasWrittenTo() throws {
         try Program.skipUnlessInstalled("sqlite3")
         let server = try startWithKeys()
-        let bytes = try server.client().request("GET", "/etclite/backup").body
+        let bytes = removingSeal(from: try server.client().request("GET", "/etclite/backup").body)
         server.kill()
         let accidents: [(sql: String, problem: String?)] = [
             ("ANALYZE", nil), ("VACUUM", nil), ("PRAGMA journal_mode=WAL", nil),

@@ -74,8 +74,8 @@ int etclite_vfs_read_stored(struct etclite_stored_file *file, void *buffer, int 
  *  - Pages already carry their checksums in the WAL (wal_checksum.c), so a checkpoint by any program copies valid pages.
  *  - The header's write version is stored as 3, so any other program opens the database read-only
  *    (sqlite.org/fileformat2.html#file_format_version_numbers). This VFS shows SQLite a 2; the read version alone selects WAL mode.
- * The seal is part of the file, and `VACUUM INTO` does not copy it. A rollback journal gets page 1 as SQLite sees it, without a
- * valid checksum, so a file whose journal another program may roll back is sealed only by its last transaction. */
+ * The seal is part of the file, and `VACUUM INTO` does not copy it. A rollback journal gets page 1 as SQLite sees it, so another
+ * program that rolls one back leaves a valid file without the seal. */
 
 /* True when the database has page checksums and is not sealed. The connection must have read from it. */
 int etclite_page_checksum_needs_seal(struct sqlite3 *db);
