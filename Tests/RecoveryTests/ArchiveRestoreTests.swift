@@ -93,6 +93,16 @@ struct ArchiveRestoreTests {
         #expect(plan.bump == 2_000_000_000 && plan.notices.contains { $0.contains("123456789abcdef0-1234 is unreadable") })
     }
 
+    @Test func restoreOfSeveralMembersRejectsABumpThatAnotherTimelineHasRaised() throws {
+        let ours = try ArchivingMember(scratch("a"), ModelLog()).archive(to: scratch("archive"))
+        // A member that was restored first has begun its timeline.
+        try FileOperations.makeDirectories(scratch("archive/123456789abcdef0-1234"))
+        let second = Restore(name: "b", peerURLs: ["http://b:2380"], otherMembers: ["a": ["http://a:2380"]], token: "t")
+        let text = failure { try ArchiveRestore(ours).run(as: second, into: scratch("new")) }
+        #expect(text.hasSuffix("--bump-revision 2000000000") && !FileOperations.exists(scratch("new")), "\(text)")
+        _ = try ArchiveRestore(ours, bump: 1_000_000_000).run(as: second, into: scratch("new"))
+    }
+
     @Test func secondBumpKeepsRejectingTheRevisionsThatTheFirstSkipped() throws {
         let log = ModelLog()
         let archive = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive"))

@@ -22,6 +22,8 @@ package struct ArchiveRestore {
     package let newest: HistoryPosition
     /// Added to the revision and the v2 index.
     package let bump: UInt64
+    /// Whether the bump is a default that another timeline has raised.
+    private let isBumpRaised: Bool
     private let files: ArchivedTimeline
     /// A notice for each other timeline whose end is unknown.
     private let unreadableTimelines: [String]
@@ -47,6 +49,18 @@ package struct ArchiveRestore {
         let others = TimelineEnds(of: archive, except: files.path)
         unreadableTimelines = others.notices
         self.bump = bump ?? Self.defaultBump(from: target, past: [newest] + others.positions) + others.allowance
+        isBumpRaised = bump == nil && self.bump != Self.defaultBump(from: target, past: [newest])
+    }
+
+    /// Rejects a default bump that the other members of the new cluster may not get too, since they would then reject each other.
+    ///
+    /// The timeline that has raised it may be that of a member which was restored a minute ago, and started.
+    package func requireSharedBump(for member: Restore) throws(StorageError) {
+        guard isBumpRaised, !member.otherMembers.isEmpty else { return }
+        throw .rejected(
+            "another timeline of the archive may have higher revisions, so the default bump can differ between members. "
+                + "If a member of the new cluster is restored already, use the --bump-revision that its restore printed. "
+                + "Otherwise, restore each member with --bump-revision \(bump)")
     }
 
     /// A round number, so that members get the same one from copies of the archive that end at different entries.
@@ -96,6 +110,7 @@ package struct ArchiveRestore {
     package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(StorageError)
         -> Report
     {
+        try requireSharedBump(for: member)
         let history = try openFiles(progress: progress)
         var member = member
         member.indexBump = bump

@@ -146,6 +146,7 @@ struct RestoreCommand: ParsableCommand {
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         let plan = try ArchiveRestore(
             archive, source: source, timeline: timeline, to: until.to, in: until.space, bump: bump)
+        try plan.requireSharedBump(for: member)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
         if !common.json { Output.print(table: preview.table) }
         if !common.json, let note = until.to?.indexNote(at: plan.target, in: until.space) { Output.print(note) }

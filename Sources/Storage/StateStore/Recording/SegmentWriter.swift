@@ -106,6 +106,7 @@ package final class SegmentWriter {
         // With a weaker lock, each statement that spills the cache would wait for a reader's lock again.
         try connection.execute("BEGIN EXCLUSIVE")
         defer { connection.rollBack() }
+        if connection.needsSeal { try connection.seal() }
         let times = try stored.withSnapshot { () throws(StorageError) in try putEntries(of: buffer, stored) }
         if bytes == 0 { try put(end) }
         try put(newEnd)
