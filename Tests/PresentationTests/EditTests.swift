@@ -167,6 +167,41 @@ struct EditTests {
         #expect(try needs() == ["configmaps old -n n", "secrets deleted -n n"])
     }
 
+    @Test func earlierTemplateNeedsADeletedAccountThatIsNamedLikeItsConfigMap() throws {
+        for path in ["serviceaccounts/n/old", "configmaps/n/old"] { put("'a':1", at: path) }
+        for path in ["serviceaccounts/n/old", "configmaps/n/old"] { store.delete(path) }
+        for name in ["old", "new"] {
+            put("'spec':{'serviceAccountName':'\(name)','configMapRef':{'name':'\(name)'}}", at: "deployments/n/app")
+        }
+        #expect(try needs() == ["configmaps old -n n", "serviceaccounts old -n n"])
+    }
+
+    @Test func earlierSelectorNeedsTheDeletedWorkloadThatItChose() throws {
+        for color in ["blue", "red"] {
+            put("'spec':{'template':{'metadata':{'labels':{'app':'web','color':'\(color)'}}}}", at: "deployments/n/web-\(color)")
+            store.delete("deployments/n/web-\(color)")
+        }
+        for color in ["blue", "green"] { put("'spec':{'selector':{'app':'web','color':'\(color)'}}", at: "services/specs/n/web") }
+        #expect(try needs() == ["deployments web-blue -n n"])
+    }
+
+    @Test func earlierTemplateNeedsTheKeysThatItNamed() throws {
+        for name in ["OLD", "NEW"] { put("'spec':{'secretKeyRef':{'name':'db','key':'\(name)'}}", at: "deployments/n/app") }
+        let edit = try #require(edits.first)
+        let entry = try #require(ReferenceCheck().entries(neededBy: try patches(edit), of: edit.key).first)
+        put("'data':{'NEW':'eA=='}", at: "secrets/n/db")
+        #expect(entry.name == "OLD" && entry.isMissing(in: store.states[entry.object]?.value ?? []))
+        put("'data':{'OLD':'eA=='}", at: "secrets/n/db")
+        #expect(!entry.isMissing(in: store.states[entry.object]?.value ?? []))
+    }
+
+    @Test func reclaimPolicyOfAReleasedVolumeIsNotRevertedToDelete() throws {
+        for (policy, phase) in [("Delete", "Bound"), ("Retain", "Bound"), ("Retain", "Released")] {
+            put("'spec':{'persistentVolumeReclaimPolicy':'\(policy)'},'status':{'phase':'\(phase)'}", at: "persistentvolumes/v")
+        }
+        #expect(throws: ObjectEdit.Conflict.deletesStorage) { try patches() }
+    }
+
     @Test func earlierTextNeedsTheDeletedObjectsOfItsNameThatItCanReach() throws {
         let paths = ["services/specs/n/old", "services/specs/far/old", "services/specs/other/old", "storageclasses/old"]
         for path in paths { put("'a':1", at: path) }

@@ -90,6 +90,7 @@ extension ObjectEdit.Conflict {
         case .deleted: "it was deleted since; run `etclitectl kube undelete` first"
         case .replaced: "another object has taken its name; see `etclitectl kube history`"
         case .unreadable: "it is now encrypted, or stored in another version; set the fields with `kubectl edit`"
+        case .deletesStorage: "it has no claim, so its earlier reclaim policy would delete its data; bind it first"
         case .changedAgain(let path): "\(SafeText.escaped(path.utf8)) was changed again; see `etclitectl kube history`"
         case .shared(let path, let manager):
             "\(SafeText.escaped(path.utf8)) was also changed by \(SafeText.escaped(manager.utf8)); "

@@ -78,9 +78,21 @@ final class KubeRevertRun {
             item.fail(.helm, advice + (rollback.warning.map { "\n    " + $0 } ?? ""))
         } else if item.status == .revert, let patches = item.patches {
             item.needs = references.objects(neededBy: patches, of: item.key)
-            if let problem = try await missingText(item.needs) { item.fail(.conflict, problem) }
+            if let problem = try await missingText(item.needs) {
+                item.fail(.conflict, problem)
+            } else if let entry = try await firstMissing(references.entries(neededBy: patches, of: item.key)) {
+                let advice = "revert that first, or add the key"
+                item.fail(.conflict, "its earlier values name a key that \(entry.object.argumentText) no longer has; \(advice)")
+            }
         }
         return item
+    }
+
+    /// An object that this run reverts too is taken to get its entries back.
+    private func firstMissing(_ entries: [ReferenceCheck.Entry]) async throws -> ReferenceCheck.Entry? {
+        let doubtful = entries.filter { entry in !items.contains { $0.key == entry.object && $0.status == .revert } }
+        let states = try await cluster.states(of: Set(doubtful.map(\.object)).map { $0.bytes(prefix: prefix) })
+        return doubtful.first { entry in states[entry.object.bytes(prefix: prefix)].map { entry.isMissing(in: $0.value) } == true }
     }
 
     /// Returns nil if all of these objects exist, and none is being deleted.

@@ -25,6 +25,8 @@ package struct ObjectEdit {
 
     package enum Conflict: Error, Equatable {
         case deleted, replaced, unreadable
+        /// Kubernetes would delete the storage of a released volume.
+        case deletesStorage
         case changedAgain(path: String)
         /// Reverting the field would also undo a write that is not selected.
         case shared(path: String, manager: String)
@@ -103,6 +105,9 @@ package struct ObjectEdit {
         let isHalfDone = present.managedFields.managers.contains { $0.name == Self.fieldManager }
         var values = JSONPatch(requiring: pending, asIn: present.whole)
         let reverted = values.restore(pending, in: present.whole, to: before.target(over: present))
+        if key.qualifiedResource == "persistentvolumes", !pending.isEmpty, ObjectNode(key, value: value).isDisposable(reverted) {
+            throw .deletesStorage
+        }
         if present.managedFields.managers.isEmpty {
             values.add(.array([mark]), at: "/metadata/managedFields")
         } else if !isHalfDone {
