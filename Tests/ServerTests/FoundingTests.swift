@@ -33,6 +33,11 @@ import Testing
         return statuses
     }
 
+    @Test func voterOfReleaseOnePointOneEndsTheFounding() {
+        #expect(Self.decide(.provisional, voters: ["a", "b"], Self.member(nil), nil) == .advance(to: .established))
+        #expect(Self.decide(.provisional, voters: ["a"], Self.member(nil), nil) != .advance(to: .established))
+    }
+
     @Test func confirmedMemberNeverGivesUp() {
         for b in Self.allStatuses {
             for c in Self.allStatuses {
@@ -42,7 +47,8 @@ import Testing
     }
 
     @Test func firstMemberIsEstablishedOnlyWhenAllVoteAndNoneCanGiveUp() {
-        let statuses = Self.allStatuses.filter { $0?.stage != .established }
+        // No other member of the cluster admits clients yet, as one of 1.1 would.
+        let statuses = Self.allStatuses.filter { $0?.stage != .established && ($0?.stage != nil || $0?.cluster != Self.cluster) }
         for b in statuses {
             for c in statuses {
                 let isSafe = [b, c].allSatisfy { $0?.cluster == Self.cluster && $0?.stage != .provisional }

@@ -77,12 +77,13 @@ struct Founding: Sendable {
     /// - Parameter answers: One for each other listed member.
     func decide(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> Decision {
         let fellows = answers.filter { $0.status?.cluster == local.cluster }
-        if let furthest = fellows.compactMap(\.status?.stage).max(), furthest > local.stage { return .advance(to: furthest) }
+        // A member of 1.1 reports no stage. It admits clients once it votes, so the cluster may have acknowledged writes.
+        let stages = fellows.compactMap { $0.status?.stage ?? (local.voters.contains($0.name) ? .established : nil) }
+        if let furthest = stages.max(), furthest > local.stage { return .advance(to: furthest) }
         if local.stage == .provisional, let reason = reasonToGiveUp(local, answers) { return .giveUp(reason: reason) }
         let nonVoters = listed.peerURLs.keys.filter { !local.voters.contains($0) }.sorted()
         guard nonVoters.isEmpty else { return .wait(reason: "no vote yet for \(Self.advice(about: nonVoters, answers))") }
         if local.stage == .provisional { return .advance(to: .confirmed) }
-        // A member of 1.1 reports no stage, and never gives up.
         let undecided = answers.filter { $0.status?.cluster != local.cluster || $0.status?.stage == .provisional }.map(\.name)
         guard undecided.isEmpty else {
             return .wait(reason: "no confirmation yet from \(Self.advice(about: undecided, answers))")
