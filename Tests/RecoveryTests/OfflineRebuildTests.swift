@@ -1,4 +1,5 @@
 import Foundation
+import History
 import Raft
 import RaftLog
 import Recovery
@@ -28,6 +29,19 @@ struct OfflineRebuildTests {
         var found = MemoryNodeTable()
         try KeyListing(path).visit(.root, recursive: true, hidden: true) { path, node in found.put(node, at: path) }
         #expect(found == sample.model.table)
+    }
+
+    /// A file copy that spans a change of the leader has a log of term 2, and a later state of term 3.
+    @Test func stateOfALaterTermDoesNotCommitTheEndOfAShorterLog() throws {
+        let scratch = TestDirectory()
+        let copy = try SampleDirectory(scratch("copy"), .init(entries: 140, hasSecondVoter: true))
+        let later = try SampleDirectory(scratch("later"), .init(entries: 200, unapplied: 10, hasSecondVoter: true))
+        try FileOperations.rename(later.directory.stateDatabase, to: copy.directory.stateDatabase)
+        var replay = Replay()
+        replay.to = .index(135)
+        #expect(throws: StorageError.self) { try replay.run(copy.path, into: scratch("uncommitted")) }
+        replay.to = .index(130)
+        _ = try replay.run(copy.path, into: scratch("committed"))
     }
 
     @Test func divergedMemberIsNeitherBackedUpNorExported() throws {

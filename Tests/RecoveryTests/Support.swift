@@ -41,6 +41,8 @@ struct SampleDirectory {
         var maxV2Events = 1000
         /// If false, the log's WAL has no preallocated space, which every reader would scan.
         var isWALPreallocated = true
+        /// With a second voter, the last ten entries are not known to be committed.
+        var hasSecondVoter = false
     }
 
     static let member = MemberID(0x8e9e_05c5_2164_694d)
@@ -75,7 +77,7 @@ struct SampleDirectory {
         var batch: [LogEntry] = []
         for number in 1...UInt64(options.entries) {
             batch.append(
-                LogEntry(index: Index(number), term: Term(number <= 150 ? 2 : 3), payload: payload(number, &generator)))
+                LogEntry(index: Index(number), term: Term(number <= 150 ? 2 : 3), payload: payload(number, options, &generator)))
             guard batch.count == 10 || number == UInt64(options.entries) else { continue }
             try log.write(HardState(term: 3, vote: SampleDirectory.member, commit: log.tail.position.index), batch)
             try log.checkpointIfDue()
@@ -117,7 +119,7 @@ struct SampleDirectory {
         }
     }
 
-    private func payload(_ number: UInt64, _ generator: inout SeededGenerator) -> EntryPayload {
+    private func payload(_ number: UInt64, _ options: SampleOptions, _ generator: inout SeededGenerator) -> EntryPayload {
         let time = SampleDirectory.startTime + Int64(number) * 1_000_000_000
         switch number {
         case 1, 151: return .empty
@@ -127,6 +129,8 @@ struct SampleDirectory {
         case 3:
             return MembershipCodec.encode(
                 .publish(SampleDirectory.member, name: "default", clientURLs: ["http://localhost:2379"]), time: time, request: 0)
+        case 5 where options.hasSecondVoter:
+            return MembershipCodec.encode(.add(Member(id: MemberID(2), peerURLs: ["http://b:2380"])), time: time, request: 0)
         case 4: return MembershipCodec.encode(.clusterVersion("2.3.0"), time: time, request: 0)
         default:
             return CommandCodec.encode(

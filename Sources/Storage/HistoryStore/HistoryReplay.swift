@@ -120,7 +120,7 @@ package struct HistoryReplay {
     /// The states from which the segments and the log lead to `end`, in order of preference.
     private func starts(upTo end: UInt64) -> [Start] {
         var ranges = (history?.windows ?? []).map { (start: $0.start.index, end: $0.end.index) }
-        if let log { ranges.append((log.compactionPoint.position.index.value, (try? log.last().value) ?? .max)) }
+        if let log { ranges.append((log.compactionPoint.position.index.value, usableEnd(of: log))) }
         var earliest = end
         while let range = ranges.first(where: { $0.start < earliest && earliest <= $0.end }) { earliest = range.start }
 
@@ -137,6 +137,16 @@ package struct HistoryReplay {
             starts.append(.storedState(state.applied.index))
         }
         return starts.filter { earliest <= $0.index && $0.index <= end }
+    }
+
+    /// In a file copy of a running member, the state can be ahead of the log. If it is from a later term, that term's leader may have
+    /// replaced the end of the log, so only the entries that the log itself knows to be committed count.
+    private func usableEnd(of log: LogContents) -> UInt64 {
+        guard let last = try? log.last() else { return .max }
+        guard let applied = stored?.state.state.applied, applied.index > last,
+            (try? log.link(at: last).position.term) != applied.term
+        else { return last.value }
+        return min(last.value, (try? log.knownCommitIndex(stored: nil).value) ?? 0)
     }
 
     private func open(_ start: Start, at path: String) throws(StorageError) -> StateWriter {
