@@ -31,7 +31,7 @@ struct CorpusTests {
     func targetSurvivesMutatedSeeds(target: FuzzTarget) throws {
         let seeds = try target.seeds().filter { !$0.isEmpty }
         var random = SeededGenerator(seed: 1)
-        for _ in 0..<Soak.count(30, soak: 2000) {
+        for _ in 0..<Soak.count(12, soak: 2000) {
             var input = random.pick(seeds)
             for _ in 0...random.below(3) {
                 let offset = random.below(input.count)

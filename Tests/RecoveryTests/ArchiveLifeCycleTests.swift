@@ -89,7 +89,13 @@ struct ArchiveLifeCycleTests {
         let archive = try CompressedArchive(ModelLog(clockSteps: steps))
         let timeline = try ArchivedTimeline(archive.path)
         let whole = try timeline.open().history
-        for time in (-1...62).map(ModelLog.time) + archive.log.entries.map(\.payload.time) {
+        // Each search decompresses several files. Every third second falls on both entries of a segment in turn.
+        let edges: [Int] = Array(steps.keys) + [0, 61]
+        func isChosen(_ number: Int) -> Bool { Soak.isEnabled || number % 3 == 0 || edges.contains { abs($0 - number) <= 1 } }
+        var times = Set<Int64>()
+        for second in -1...62 where isChosen(second) { times.insert(ModelLog.time(second)) }
+        for (offset, entry) in archive.log.entries.enumerated() where isChosen(offset + 1) { times.insert(entry.payload.time) }
+        for time in times.sorted() {
             let part = try timeline.open(timeline.range(around: .time(time), in: .v3), withBases: false).history
             #expect((try? part.index(at: .time(time), in: .v3)) == (try? whole.index(at: .time(time), in: .v3)), "\(time)")
         }

@@ -92,10 +92,12 @@ struct SimulationTests {
 
     @Test("A seed always produces the same run")
     func runIsDeterministic() {
-        let first = World.run(seed: 7, settings: settings(of: 7))
-        let second = World.run(seed: 7, settings: settings(of: 7))
+        var drawn = settings(of: 7)
+        if !Soak.isEnabled { drawn.safetyPhase = 10_000_000 }
+        let first = World.run(seed: 7, settings: drawn)
+        let second = World.run(seed: 7, settings: drawn)
         #expect(first.digest == second.digest)
-        #expect(World.run(seed: 8, settings: settings(of: 7)).digest != first.digest)
+        #expect(World.run(seed: 8, settings: drawn).digest != first.digest)
     }
 }
 

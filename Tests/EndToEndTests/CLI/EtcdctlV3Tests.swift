@@ -1,5 +1,6 @@
 import Foundation
 import Synchronization
+import TestSupport
 import Testing
 
 private let hasEtcd34 =
@@ -83,7 +84,9 @@ struct EtcdctlV3Tests {
         try FileManager.default.createSymbolicLink(atPath: testDir("etcdctl"), withDestinationPath: Program.client)
         let advertised = ["http://127.0.0.1:\(try Ports.free())", "http://127.0.0.1:\(try Ports.free())"]
         // The first pair is the reference.
-        let programs = ["etcdctl", testDir("etcdctl")].flatMap { client in ["etcd", Program.server].map { (client, $0) } }
+        var programs = [("etcdctl", "etcd"), ("etcdctl", Program.server), (testDir("etcdctl"), Program.server)]
+        // If both servers answer etcdctl alike, and both clients print the same on etclite, this pair can show little more.
+        if Soak.isEnabled { programs.append((testDir("etcdctl"), "etcd")) }
         let pairs = try programs.enumerated().map { number, names in
             try ClientServerPair(client: names.0, server: names.1, testDir("data\(number)"), advertised: advertised)
         }

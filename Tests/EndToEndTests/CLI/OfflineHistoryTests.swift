@@ -162,6 +162,8 @@ struct OfflineHistoryTests {
         try cluster.members[1].stop()
         for (number, snapshot) in snapshots.enumerated() {
             if number == snapshots.count - 6 { cluster.members[2].kill() }
+            // Each listing starts a program. Every second one still reaches all members and all rounds.
+            guard Soak.isEnabled || number % 2 == 1 else { continue }
             let directory = cluster.members[number % 3].directory
             let listed = try objects(output("ls", directory, snapshot.api, "-r", "--json", "--at", "@\(snapshot.revision)"))
             let values = listed.compactMap { object in

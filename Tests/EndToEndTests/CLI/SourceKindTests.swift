@@ -122,7 +122,8 @@ final class SourceKindTests {
     /// Writes the first key, and waits until it is in every file.
     private func putFirst(port: UInt16, flushing directory: String) throws {
         try put("first", "one", port: port)
-        try #require(try eventually { try Program.etcliteutl("ls", directory + "/member/history").text.contains("/first/k") })
+        try #require(
+            try eventually(pause: 0.25) { try Program.etcliteutl("ls", directory + "/member/history").text.contains("/first/k") })
     }
 
     private func makeSource(_ kind: Kind) throws -> String {

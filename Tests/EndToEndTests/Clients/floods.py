@@ -24,6 +24,9 @@ ROUTES = [tuple((route + " ").split(" ")[:3]) for route in sys.argv[6:]] + [("GE
 LIMIT = 256 << 20
 # Only ends a test that hangs.
 PATIENCE = 120
+IS_SOAK = os.environ.get("ETCLITE_SOAK") == "1"
+# A wave that keeps the member busy ends after this time.
+WAVE_SECONDS = 5 if IS_SOAK else 3
 
 # A message maps "number name" to a value, so that it can become protobuf or JSON.
 LARGE = {"1 key": b"/u/large/", "2 range_end": b"/u/large0"}
@@ -243,7 +246,7 @@ async def wave(routes, users, manner, clients, calls, honest="honest"):
         await be_honest(honest)
         before = cpu_ticks()
         await asyncio.sleep(0.2)
-        if cpu_ticks() - before < 4 or time.monotonic() - began > 5:
+        if cpu_ticks() - before < 4 or time.monotonic() - began > WAVE_SECONDS:
             break
     charged = await asyncio.to_thread(metric, "etclite_client_buffered_bytes")
     for transport in sum(groups, []):
@@ -281,8 +284,10 @@ async def every_route():
     assert costly, "no request has a large response"
     for manner, calls in ("stall", 8), ("flood", 3), ("never read", 8):
         await wave(ROUTES, ["", "norole", "role"], manner, clients=1, calls=calls)
-    for route in costly:
-        await wave([route], ["role"], "never read", clients=20, calls=20)
+    for verb, path, method in costly:
+        # The JSON gateway serves the methods of gRPC, so one call and one stream stand for its other routes.
+        if IS_SOAK or not path.startswith("/v3/") or method in ("Range", "Watch"):
+            await wave([(verb, path, method)], ["role"], "never read", clients=20, calls=20)
     # The honest client is the same caller, as it is behind a load balancer without authentication.
     for method, manner in ("Put", "stall"), ("Range", "never read"):
         await wave([("GRPC", "/etcdserverpb.KV/" + method, method)], ["role"], manner, clients=40, calls=50, honest="role")
@@ -382,7 +387,9 @@ async def stalled_flush():
         except urllib.error.HTTPError as error:
             return error.read()
 
-    for number in range(280):
+    # The deleted values exceed the member's memory, and the others the limit of a listing.
+    deleted, kept = (250, 30) if IS_SOAK else (195, 25)
+    for number in range(deleted + kept):
         v2("PUT", f"old/{number}", b"value=" + b"v" * 1_400_000)
     # A restart empties the log's WAL, which then stays below the limit.
     MEMBER.terminate()
@@ -392,7 +399,7 @@ async def stalled_flush():
     v2("GET", "large")
     limits = resource.prlimit(member.pid, resource.RLIMIT_FSIZE, (1 << 20, resource.RLIM_INFINITY))
     _, channel = await connect(Channel(reads=True))
-    for number in range(250):
+    for number in range(deleted):
         channel.start("DELETE", f"/v2/keys/u/old/{number}", basic("role"), b" ")
     assert await until(lambda: all(call.end for call in channel.calls.values()))
     assert b"too many keys to list" in v2("GET", "old")

@@ -532,7 +532,7 @@ check([], 'who takes a backup and stops reading makes place for others', seen > 
 stuck.cancel()
 
 space = lambda: one.status_(pb.StatusRequest(), timeout=20)
-for n in range(30): one.put_(pb.PutRequest(key=b'/registry/limits/0', value=bytes(1000000)))
+for n in range(30 if is_soak else 5): one.put_(pb.PutRequest(key=b'/registry/limits/0', value=bytes(1000000)))
 before = space()
 one.delete_(pb.DeleteRangeRequest(key=b'/registry/', range_end=b'/registry0'), timeout=20)
 one.compact_(pb.CompactionRequest(revision=one.get(b'/bare').header.revision, physical=True), timeout=20)

@@ -33,6 +33,8 @@ struct ClusterCrashTests {
                 }
             for member in victims { member.child?.send(SIGKILL) }
             for member in victims { member.kill() }
+            // Only the kill needs the full load.
+            load.throttle()
             if victim != .everybody {
                 let before = ledger.acknowledged
                 #expect(eventually(within: 20) { ledger.acknowledged > before + 60 }, "the surviving members make no progress")

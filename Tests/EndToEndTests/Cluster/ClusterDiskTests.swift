@@ -24,7 +24,8 @@ struct ClusterDiskTests {
         expectProgress("before")
         let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are rejected") }
         #expect(isFull, "\(full.log.suffix(500))")
-        load.throttle()
+        // The writes must still use up the space that the member reclaims.
+        load.throttle(pauseSeconds: 0.05)
         #expect(try disk.fill("filler", within: 60) { full.looksDead }, "\(full.log.suffix(500))")
         expectProgress("with a full disk")
         #expect(full.isRunning)
@@ -90,7 +91,8 @@ struct ClusterDiskTests {
         try cluster.start()
         let ledger = Ledger()
         let load = Load(on: cluster.ports, ledger, .init(writers: 8, maxValueBytes: 600))
-        #expect(eventually(within: 30) { ledger.acknowledged > 500 })
+        let writes = Soak.count(250, soak: 500)
+        #expect(eventually(within: 30) { ledger.acknowledged > writes })
         try load.stop()
         let corrupted = try cluster["c"]
         corrupted.flags.append("--auto-heal=false")

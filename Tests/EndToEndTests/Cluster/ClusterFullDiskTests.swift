@@ -112,12 +112,15 @@ struct ClusterFullDiskTests {
         #expect(eventually(within: 20) { others.contains { $0.isLeader } }, "\(full.log.suffix(1000))")
         // The new leader does not need this member's vote, so this member may learn of the election later.
         #expect(eventually { !full.isLeader })
-        load.throttle()
+        // The writes must still use up the space that the member reclaims.
+        load.throttle(pauseSeconds: 0.05)
         let termBefore = try term(others[0])
         try disk.whileFull("filler") {
             let before = ledger.acknowledged
             #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress with a full disk")
             try expectV2Failover(by: full, to: others)
+            // The member is out of service, so the remaining steps need only some writes in the background.
+            load.throttle(pauseSeconds: 0.5)
             try expectV3Failover(by: full, to: others, in: testDir)
             #expect(try !isHealthy(full) && isHealthy(others[0]) && isHealthy(others[1]))
             let backup = try full.client().request("GET", "/etclite/backup")

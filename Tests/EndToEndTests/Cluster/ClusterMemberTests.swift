@@ -46,6 +46,7 @@ struct ClusterMemberTests {
         let ledger = Ledger()
         let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
         let load = Load(on: [a.port, b.port], ledger, .init(writers: 4, isPersistent: true, timeoutSeconds: 10))
+        load.throttle()
         func expectProgress(_ context: String) {
             let before = ledger.acknowledged
             #expect(eventually(within: 20) { ledger.acknowledged > before + 30 }, "no progress: \(context)")

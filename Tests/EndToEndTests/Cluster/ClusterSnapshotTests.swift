@@ -1,10 +1,12 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Snapshot transfer to members that need entries which the others have compacted.
 @Suite("Clusters: snapshots", .blocking, .serialized)
 struct ClusterSnapshotTests {
     private static let appliedSnapshotMessage = "raft applied incoming snapshot at index"
+    private static let shortHistoryEvents = Soak.count(100, soak: 1000)
 
     @Test("A member that missed compacted entries catches up from a snapshot")
     func laggingMemberCatchesUpFromSnapshot() throws {
@@ -163,7 +165,7 @@ struct ClusterSnapshotTests {
 
     @Test(
         "Watches that are open during a snapshot installation receive the missed events, or end if the history no longer has them",
-        arguments: [1000, 20_000])
+        arguments: [shortHistoryEvents, 20_000])
     func openWatchesCatchUpOrEndAfterSnapshotInstall(maxV2Events: Int) throws {
         let testDir = try TestDirectory()
         // A member that takes three election timeouts to catch up ends its watches.
@@ -192,7 +194,8 @@ struct ClusterSnapshotTests {
         let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 5, postEvery: 40, round: 1))
         // Overflow the shorter history, and compact the entries that the isolated member needs. Counting acknowledged writes
         // is not enough: a snapshot holds only the flushed ones, which include all compacted ones.
-        #expect(eventually(within: 180) { others.allSatisfy { $0.compactedIndex > 1100 } })
+        let overflowIndex = Self.shortHistoryEvents + 100
+        #expect(eventually(within: 180) { others.allSatisfy { $0.compactedIndex > overflowIndex } })
         try load.stop()
         #expect(
             try isolated.client().get("/read").decodeBody().node?.value == "before",
@@ -200,7 +203,7 @@ struct ClusterSnapshotTests {
         network.heal()
         try isolated.awaitLog(Self.appliedSnapshotMessage)
 
-        if maxV2Events > 1000 {
+        if maxV2Events > Self.shortHistoryEvents {
             let event = try #require(try once.nextEvent())
             #expect(event.node?.value == "1" && event.node?.modifiedIndex == missed.node?.modifiedIndex)
             #expect(try others[1].client().put("/never", "now").isSuccess)

@@ -16,7 +16,7 @@ struct SickMemberTests {
     }
 
     private func expectSignsOfHang(on port: UInt16) throws {
-        #expect(try eventually(within: 40) { try HTTPClient(port: port).metric("etclite_write_stalled") == 1 })
+        #expect(try eventually(within: 40, pause: 0.25) { try HTTPClient(port: port).metric("etclite_write_stalled") == 1 })
         #expect(
             try ["/health", "/readyz", "/livez", "/health?serializable=true"].map { try status($0, of: port) } == [
                 503, 503, 200, 200,
@@ -81,7 +81,7 @@ struct SickMemberTests {
                 #expect(try client.call("cluster/member/update", ["ID": "\(id)", "peerURLs": [member.peerURL]]) != nil)
             }
             #expect(
-                try eventually(within: 60) {
+                try eventually(within: 60, pause: 0.25) {
                     try Program.etcliteutl("history", testDir("archive"), "--v3", "/archived").text.contains("while frozen")
                 })
         }
@@ -103,7 +103,7 @@ struct SickMemberTests {
         #expect(try client.call("lease/grant", ["ID": 1, "TTL": 600]) != nil)
         #expect(try client.range("/").states.isEmpty)
         try disk.whileFrozen {
-            let isNoticed = try eventually(within: 60) {
+            let isNoticed = try eventually(within: 60, pause: 0.25) {
                 let isNoticed = follower.log.contains("the disk of log.db does not answer")
                 try #require(try client.put("/key", "1") != nil && renews(1, through: client))
                 return isNoticed

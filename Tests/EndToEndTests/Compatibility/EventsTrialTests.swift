@@ -25,7 +25,10 @@ struct EventsTrialTests {
         try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
         events.kill()
         try kubernetes.create("ConfigMap", ["meanwhile"])
-        #expect(try eventually { try kubernetes.kubectl("get", "--raw", "/livez").text.contains("[-]etcd-override") })
+        #expect(
+            try eventually(pause: ControlPlane.pollSeconds) {
+                try kubernetes.kubectl("get", "--raw", "/livez").text.contains("[-]etcd-override")
+            })
         try events.spawn([events])
         try events.awaitReady()
         try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")

@@ -48,7 +48,10 @@ struct KubernetesDecodingTests {
     }
 
     private func createObjects() throws {
-        try #require(try eventually(within: 180) { try kubernetes.names("serviceaccounts").contains("serviceaccount/default") })
+        try #require(
+            try eventually(within: 180, pause: ControlPlane.pollSeconds) {
+                try kubernetes.names("serviceaccounts").contains("serviceaccount/default")
+            })
         try kubectl("apply", "--validate=false", "-f", Repository.root + "/Tests/EndToEndTests/Clients/kubernetes-kinds.yaml")
         let texts = Self.ambiguousStrings
         let widget: JSONValue = [
@@ -57,9 +60,12 @@ struct KubernetesDecodingTests {
         ]
         let (path, file) = ("/apis/example.com/v1/namespaces/default/widgets", store.testDir("widget.json"))
         try Files.write(Array(widget.line.utf8), to: file)
-        try #require(try eventually(within: 90) { try kubernetes.kubectl("create", "--raw", path, "-f", file).succeeded })
+        try #require(
+            try eventually(within: 90, pause: ControlPlane.pollSeconds) {
+                try kubernetes.kubectl("create", "--raw", path, "-f", file).succeeded
+            })
         for resource in ["controllerrevisions", "replicasets"] {
-            try #require(try eventually(within: 180) { try !kubernetes.names(resource).isEmpty })
+            try #require(try eventually(within: 180, pause: ControlPlane.pollSeconds) { try !kubernetes.names(resource).isEmpty })
         }
     }
 

@@ -43,7 +43,8 @@ struct PatroniTests {
     }
 
     private func awaitLeader(_ name: String, from member: EncryptedMember? = nil, _ nodes: [PatroniNode]) throws {
-        guard try eventually(within: 90, { try node("leader", from: member)?.value == name }) else {
+        guard try eventually(within: 90, pause: PatroniNode.pollSeconds, { try node("leader", from: member)?.value == name })
+        else {
             throw Failure(
                 "\(name) did not become leader:\n" + nodes.map { "\($0.name): \($0.log.suffix(3000))" }.joined(separator: "\n"))
         }
@@ -72,12 +73,17 @@ struct PatroniTests {
         try awaitLeader("one", nodes)
         try two.start()
         #expect(
-            try eventually(within: 90) { try node("members/two")?.value?.contains(#""state":"running""#) ?? false },
+            try eventually(within: 90, pause: PatroniNode.pollSeconds) {
+                try node("members/two")?.value?.contains(#""state":"running""#) ?? false
+            },
             "\(two.log.suffix(3000))")
 
         // The leader keeps the same key and refreshes its TTL repeatedly.
         let first = try #require(try node("leader"))
-        #expect(try eventually(within: 30) { try node("leader")?.modifiedIndex ?? 0 > first.modifiedIndex ?? 0 })
+        #expect(
+            try eventually(within: 30, pause: PatroniNode.pollSeconds) {
+                try node("leader")?.modifiedIndex ?? 0 > first.modifiedIndex ?? 0
+            })
         #expect(try node("leader")?.createdIndex == first.createdIndex)
         #expect(try (1...20).contains(node("leader")?.ttl ?? 0))
         // A client with a valid certificate but no password cannot delete the key.
@@ -87,7 +93,9 @@ struct PatroniTests {
         members[0].child?.kill()
         let before = try #require(try node("leader", from: members[1]))
         #expect(
-            try eventually(within: 40) { try node("leader", from: members[1])?.modifiedIndex ?? 0 > before.modifiedIndex ?? 0 },
+            try eventually(within: 40, pause: PatroniNode.pollSeconds) {
+                try node("leader", from: members[1])?.modifiedIndex ?? 0 > before.modifiedIndex ?? 0
+            },
             "\(one.log.suffix(3000))")
         #expect(try node("leader", from: members[1])?.createdIndex == first.createdIndex)
         try members[0].start()
@@ -144,7 +152,7 @@ struct PatroniV3Tests {
             return nil
         }
         func awaitLeader(_ name: String) throws {
-            guard try eventually(within: 90, { try keyState("leader")?.value == name }) else {
+            guard try eventually(within: 90, pause: PatroniNode.pollSeconds, { try keyState("leader")?.value == name }) else {
                 throw Failure("\(name) did not become leader: \(one.log.suffix(3000))\n\(two.log.suffix(3000))")
             }
         }
@@ -152,7 +160,9 @@ struct PatroniV3Tests {
         try awaitLeader("one")
         try two.start()
         #expect(
-            try eventually(within: 90) { try keyState("members/two")?.value.contains(#""state":"running""#) ?? false },
+            try eventually(within: 90, pause: PatroniNode.pollSeconds) {
+                try keyState("members/two")?.value.contains(#""state":"running""#) ?? false
+            },
             "\(two.log.suffix(3000))")
         let first = try #require(try keyState("leader"))
 

@@ -16,6 +16,8 @@ final class FaultHarness: @unchecked Sendable {
         /// The longest time that clients of an unaffected member may wait for a write. An election with unlucky timeouts takes a
         /// few seconds on a busy host.
         var maxGapSeconds = 10.0
+        /// Whether misbehaving clients leave one follower alone. The others still cover both roles, and are a quorum.
+        var sparesAFollower = !Soak.isEnabled
     }
 
     let scale: Scale
@@ -27,6 +29,8 @@ final class FaultHarness: @unchecked Sendable {
     private let registers: Registers
     private let disks: [String: SmallDisk]
     private let exempted = Mutex<Set<String>>([])
+    /// The client ports of the members at which the current scenarios misbehave.
+    private let targets = Mutex<[UInt16]>([])
     private var memoryPeaks: [String: Int] = [:]
     private(set) var highestTerm = 0
     private(set) var operations = 0
@@ -75,9 +79,10 @@ final class FaultHarness: @unchecked Sendable {
 
     func port(_ number: Int) -> UInt16 { ports[number % ports.count] }
 
-    /// Runs `body` with the client port of each member, on one thread per member.
-    func forEachMemberConcurrently(_ body: @escaping @Sendable (UInt16) throws -> Void) throws {
-        try Self.runInThreads(ports.count) { [ports] in try body(ports[$0]) }
+    /// Runs `body` with the client port of each member that clients misbehave at, on one thread per member.
+    func forEachTargetConcurrently(_ body: @escaping @Sendable (UInt16) throws -> Void) throws {
+        let chosen = targets.withLock { $0 }
+        try Self.runInThreads(chosen.count) { try body(chosen[$0]) }
     }
 
     /// Runs `body` on `count` threads, which may all block at once. Throws the first failure after all have finished.
@@ -143,6 +148,9 @@ final class FaultHarness: @unchecked Sendable {
     func runScenarios(_ scenarios: [FaultScenario], seed: UInt64) -> [String] {
         let name = scenarios.map(\.name).joined(separator: " + ")
         exempted.withLock { $0 = [] }
+        let spared: UInt16? = scale.sparesAFollower ? cluster.members.last(where: { !$0.isLeader })?.port : nil
+        let chosen = ports.filter { $0 != spared }
+        targets.withLock { $0 = chosen }
         for member in cluster.running { member.resetMemoryPeak() }
         _ = registers.checkAndReset()
         probe.reset()

@@ -31,7 +31,8 @@ struct FaultTests {
     @Test("Random faults, singly or combined, for a given time", .enabled(if: minutes != nil, "runs in tools/soak"))
     func soak() throws {
         raiseDescriptorLimit()
-        let harness = try FaultHarness(scale: .init(seconds: 8, keys: 60_000, maxGapSeconds: 20), seed: Self.seed)
+        let scale = FaultHarness.Scale(seconds: 8, keys: 60_000, maxGapSeconds: 20, sparesAFollower: false)
+        let harness = try FaultHarness(scale: scale, seed: Self.seed)
         var generator = SeededGenerator(seed: Self.seed)
         let end = monotonicSeconds + (Self.minutes ?? 0) * 60
         var reported = monotonicSeconds

@@ -23,7 +23,7 @@ extension FaultScenario {
                 }
             }
             print("\(created.withLock { $0 }) keys created, \(Int(end - monotonicSeconds)) s before they expire")
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let unread = try Socket.sendWithoutReading(
                     port, RawRequest.get("/v2/keys\(directory)?recursive=true&sorted=true"))
                 let client = HTTPClient(port: port)

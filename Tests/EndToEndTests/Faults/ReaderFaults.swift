@@ -5,7 +5,7 @@ import TestSupport
 extension FaultScenario {
     static let readerFaults: [FaultScenario] = [
         FaultScenario("unread watch streams", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let readers = try (0..<4).map { number in
                     let query =
                         number % 2 == 0
@@ -22,7 +22,7 @@ extension FaultScenario {
             }
         },
         FaultScenario("hundreds of unread watch streams, and a series of large values", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let request = RawRequest.get("/v2/keys/flood/\(port)?wait=true&stream=true&recursive=true")
                 let readers = try (0..<300).map { _ in try Socket.sendWithoutReading(port, request) }
                 let client = HTTPClient(port: port)
@@ -35,7 +35,7 @@ extension FaultScenario {
             }
         },
         FaultScenario("curl killed while it streams", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 for number in 0..<Soak.count(8, soak: 30) {
                     let streams = try (0..<2).map { stream in
                         try Child(
@@ -49,7 +49,7 @@ extension FaultScenario {
         },
         FaultScenario("streams that are stalled, reset or half-closed", .clients) { harness, generator in
             let seed = generator.next()
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 var generator = SeededGenerator(seed: seed &+ UInt64(port))
                 let requests = [
                     RawRequest.get("/v2/keys/?wait=true&stream=true&recursive=true"),
@@ -78,7 +78,7 @@ extension FaultScenario {
             let large = String(repeating: "v", count: 1_000_000)
             let response = try HTTPClient(port: harness.port(0)).put("/large", large)
             guard response.isSuccess else { throw Failure("PUT: \(response.status) \(response.text.prefix(200))") }
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 guard try eventually(within: 10, { try HTTPClient(port: port).get("/large", "quorum=true").isSuccess }) else {
                     throw Failure("the large value is missing")
                 }
@@ -90,7 +90,7 @@ extension FaultScenario {
             }
         },
         FaultScenario("unread and abandoned backup downloads", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let stalled = try (0..<3).map { _ in try Socket.sendWithoutReading(port, RawRequest.get("/etclite/backup")) }
                 for number in 0..<10 {
                     let socket = try Socket.sendWithoutReading(port, RawRequest.get("/etclite/backup"))

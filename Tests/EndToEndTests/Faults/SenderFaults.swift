@@ -8,7 +8,7 @@ extension FaultScenario {
 
     static let senderFaults: [FaultScenario] = [
         FaultScenario("requests sent byte by byte, some never finished", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let requests = [
                     RawRequest.put("/drip", "value=" + String(repeating: "x", count: 200)), RawRequest.get("/v2/keys/load"),
                     "PUT /v2/keys/drip HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nffff\r\n"
@@ -22,7 +22,7 @@ extension FaultScenario {
             }
         },
         FaultScenario("hundreds of large requests that lack their last byte", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let bytes = Array(RawRequest.put("/lacks", "value=" + String(repeating: "x", count: 1_000_000)).utf8.dropLast())
                 var sockets = try (0..<400).map { _ in
                     (socket: try Socket(connectingTo: port, timeoutSeconds: 1), rest: bytes[...])
@@ -38,7 +38,7 @@ extension FaultScenario {
             }
         },
         FaultScenario("many idle connections", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let starts = [
                     "", "GET /v2/keys/load HTTP/1.1\r\nHo", RawRequest.get("/version"),
                     RawRequest.get("/v2/keys/load?wait=true&recursive=true"),
@@ -50,7 +50,7 @@ extension FaultScenario {
         },
         FaultScenario("garbage", .clients) { harness, generator in
             let seed = generator.next()
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 var generator = SeededGenerator(seed: seed &+ UInt64(port))
                 let fragments: [[UInt8]] = [
                     [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03],
@@ -76,7 +76,7 @@ extension FaultScenario {
             let deep = String(repeating: "/a", count: 20_000)
             let longName = "/" + String(repeating: "n", count: 60_000)
             let encoded = String(repeating: "/%61", count: 5000)
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 for path in [deep, longName, encoded] {
                     for method in ["PUT", "POST", "GET", "DELETE"] {
                         let socket = try Socket(connectingTo: port)
@@ -95,7 +95,7 @@ extension FaultScenario {
             }
         },
         FaultScenario("clients that exhaust all descriptors", .clients) { harness, _ in
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 var sockets: [Socket] = []
                 // The accept backlog may fill up first, in which case no more connections can be opened.
                 while sockets.count < FaultHarness.maxDescriptors + 100,
@@ -107,7 +107,7 @@ extension FaultScenario {
         },
         FaultScenario("values of 1 MB at full speed", .clients) { harness, _ in
             let value = String(repeating: "w", count: 1_000_000)
-            try harness.forEachMemberConcurrently { port in
+            try harness.forEachTargetConcurrently { port in
                 let end = monotonicSeconds + harness.scale.seconds
                 let client = HTTPClient(port: port)
                 var number = 0

@@ -61,7 +61,10 @@ struct ArchiveSurroundingsTests {
         rename(testDir("share"), testDir("unmounted"))
         try server.restart(environment: fault == "absent" ? [:] : share(fault))
         try #require(try server.client().put("/key", "meanwhile").isSuccess)
-        #expect(try eventually { try server.client().metric("etclite_archive_failures_total{destination=\"dir\"}") ?? 0 > 1 })
+        #expect(
+            try eventually(pause: 0.25) {
+                try server.client().metric("etclite_archive_failures_total{destination=\"dir\"}") ?? 0 > 1
+            })
         try #require(!Files.exists(testDir("share")), "it would be on the wrong disk")
         server.kill()
         rename(testDir("unmounted"), testDir("share"))

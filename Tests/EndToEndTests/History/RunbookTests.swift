@@ -45,7 +45,7 @@ struct RunbookTests {
 
     private func awaitArchived(_ revision: Int64) throws {
         let arguments = ["restore", "--archive", testDir("archive"), "--to", "@\(revision)", "--dry-run"]
-        try #require(try eventually(within: 60) { try Run(Program.offlineTool, arguments).succeeded })
+        try #require(try eventually(within: 60, pause: 0.25) { try Run(Program.offlineTool, arguments).succeeded })
     }
 
     /// Checks that the members are all the voters, and that each has the values.

@@ -4,6 +4,7 @@ import NIOPosix
 import Synchronization
 import TLS
 import TestCertificates
+import TestSupport
 import Testing
 
 /// Peer connections over TLS.
@@ -193,6 +194,8 @@ private final class TLSLoad: Sendable {
                     $0.failures.append("\(urls[number % urls.count]): \(error)")
                 }
             }
+            // Each handshake is costly, and the test mostly waits for the members to notice their new files.
+            if !Soak.isEnabled { try? await Task.sleep(for: .milliseconds(100)) }
         }
     }
 

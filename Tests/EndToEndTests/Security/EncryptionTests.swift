@@ -366,7 +366,9 @@ struct EncryptionTests {
         let metrics = try member.curl("/metrics", as: nil).text
         #expect(metrics.contains("etclite_client_handshakes_in_progress "))
         #expect(
-            try eventually(within: 40) { try member.curl("/metrics", as: nil).text.contains("etclite_client_connections 1\n") })
+            try eventually(within: 40, pause: 0.25) {
+                try member.curl("/metrics", as: nil).text.contains("etclite_client_connections 1\n")
+            })
         withExtendedLifetime(silent) {}
         try member.stop()
     }

@@ -51,7 +51,8 @@ struct FuzzTests {
         let pid = server.child.pid
         var generator = SeededGenerator(seed: Self.seed)
         var responses = 0
-        for number in 0..<4000 {
+        let count = Soak.count(2000, soak: 4000)
+        for number in 0..<count {
             let request = mutate(Array(requests[number % requests.count].utf8), &generator)
             let socket = try Socket(connectingTo: number % 10 == 0 ? server.peerPort : server.port, timeoutSeconds: 5)
             // The server may close the connection before the whole request is sent.
@@ -65,8 +66,8 @@ struct FuzzTests {
                 #expect(try server.client().put("/alive", "\(number)").isSuccess)
             }
         }
-        #expect(responses > 200, "only \(responses) responses: the mutated requests are dropped too early")
-        #expect(try server.client().get("/alive").decodeBody().node?.value == "3800")
+        #expect(responses > count / 20, "only \(responses) responses: the mutated requests are dropped too early")
+        #expect(try server.client().get("/alive").decodeBody().node?.value == "\(count - 200)")
         #expect(server.child.termination == nil && server.child.pid == pid)
         #expect(try server.stop() == .signal(SIGTERM))
         let check = try Program.etcliteutl("check", server.directory)

@@ -42,7 +42,9 @@ struct RouteFloodTests {
         try Program.skipUnlessMemoryIsMeasurable()
         let testDir = try TestDirectory()
         let arguments = try [Program.server, testDir("."), "\(Ports.free())", "\(Ports.free())"] + scenario
-        let run = try Run("python3", [Repository.endToEndTests + "/Clients/floods.py"] + arguments, seconds: 900)
+        let script = Repository.endToEndTests + "/Clients/floods.py"
+        let environment: [String: String] = Soak.isEnabled ? ["ETCLITE_SOAK": "1"] : [:]
+        let run = try Run("python3", [script] + arguments, environment: environment, seconds: 900)
         #expect(run.succeeded, "\(run.text.suffix(3000))")
     }
 }

@@ -82,7 +82,14 @@ struct ExternalReaderTests {
         let before = inode(file)
         let reader = try OpenReader(file, target.query, in: testDir)
         let load = load(server, ledger, 1)
-        #expect(try eventually(within: 120) { try (pinnedBytes(server, target) ?? 0) > 17_000_000 })
+        load.throttle(pauseSeconds: 0.5)
+        // A v3 value makes the WALs grow at a fraction of the cost of the load, whose responses repeat its values.
+        let filler = Data(repeating: 1, count: 500_000)
+        let isPinned = try eventually(within: 120) {
+            try #require(try GRPCWriter(port: server.port).put("/filler", filler) != nil)
+            return try (pinnedBytes(server, target) ?? 0) > 17_000_000
+        }
+        #expect(isPinned)
         try load.stop()
         #expect(eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") }, "\(server.log)")
         #expect(inode(file) == before && ledger.rejections.isEmpty)

@@ -31,6 +31,7 @@ struct RebuildTests {
             if number % 9 == 0 { _ = try client.request("DELETE", "/v2/keys/v/d\(number % 7)?recursive=true") }
             if number % 8 == 0 { _ = try client.request("DELETE", "/v2/keys\(key)?prevIndex=3") }
         }
+        load.throttle()
         usleep(2_500_000)
         // A key that is overdue but not removed yet could expire in only one of the servers that are compared.
         let haveExpired = try eventually {

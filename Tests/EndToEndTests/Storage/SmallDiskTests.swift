@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @Suite("Disks with little free space", .blocking)
@@ -94,7 +95,8 @@ struct SmallDiskTests {
         let leader = try cluster.leader()
         let full = try #require(cluster.members.first { $0 !== leader })
         let disk = try #require(disks[full.name])
-        for number in 0..<800 {
+        // The store and the entries that the full member misses are together larger than a disk.
+        for number in 0..<Soak.count(700, soak: 800) {
             // Refill repeatedly, to use up the space that the member reclaims.
             if number >= 180, number % 10 == 0 { try disk.fill("filler") }
             #expect(try eventually { try leader.client().putWithoutEcho("/\(number % 180)", value).isSuccess })

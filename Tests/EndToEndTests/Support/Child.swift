@@ -62,6 +62,9 @@ final class Child: Sendable {
         }
         // Few end-to-end tests depend on the cost of a password hash.
         variables["ETCLITE_BCRYPT_COST"] = "4"
+        // Kubernetes, etcd and the other Go programs then spend less time on collecting garbage.
+        variables["GOGC"] = "400"
+        variables["GOMEMLIMIT"] = "768MiB"
         // The server rejects a setting that is both a flag and a variable.
         if !arguments.contains(where: { $0.hasPrefix("--io-threads") }) {
             variables["ETCD_IO_THREADS"] = ProcessInfo.processInfo.environment["ETCLITE_TEST_IO_THREADS"]

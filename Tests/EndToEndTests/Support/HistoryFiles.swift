@@ -59,7 +59,9 @@ extension HTTPClient {
     func awaitArchived(_ destination: String = "dir", sourceLocation: SourceLocation = #_sourceLocation) throws {
         let applied = try #require(try metric("etcd_server_proposals_applied_total"), sourceLocation: sourceLocation)
         func archive(_ name: String) throws -> Double? { try metric("etclite_archive_\(name){destination=\"\(destination)\"}") }
-        let isArchived = try eventually { try archive("newest_index") ?? 0 >= applied && archive("restorable") == 1 }
+        let isArchived = try eventually(pause: 0.2) {
+            try archive("newest_index") ?? 0 >= applied && archive("restorable") == 1
+        }
         try #require(isArchived, "index \(applied) was not archived", sourceLocation: sourceLocation)
     }
 }

@@ -158,7 +158,7 @@ final class Load: Sendable {
     }
 
     private let isStopping = Mutex(false)
-    private let isThrottled = Mutex(false)
+    private let pauseMicroseconds = Mutex<UInt32>(0)
     private let group = DispatchGroup()
 
     convenience init(on port: UInt16, _ ledger: Ledger, _ configuration: LoadSettings = LoadSettings()) {
@@ -180,7 +180,10 @@ final class Load: Sendable {
     }
 
     /// Makes the writers pause after each write, for tests that need continuous writes but not many. Has no effect under soak.
-    func throttle() { isThrottled.withLock { $0 = !Soak.isEnabled } }
+    func throttle(pauseSeconds: Double = 0.15) {
+        guard !Soak.isEnabled else { return }
+        pauseMicroseconds.withLock { $0 = UInt32(pauseSeconds * 1e6) }
+    }
 
     /// Stops the writers after their current requests.
     func stop() throws {
@@ -195,7 +198,7 @@ final class Load: Sendable {
         var failures = 0
         while !isStopping.withLock({ $0 }) {
             number += 1
-            let padding = String(repeating: "x", count: Int.random(in: 0...configuration.maxValueBytes, using: &generator))
+            let padding = String(filledWith: "x", count: Int.random(in: 0...configuration.maxValueBytes, using: &generator))
             let value = "w\(writer).r\(configuration.round).n\(number).\(padding)"
             var isDone = false
             do {
@@ -218,7 +221,8 @@ final class Load: Sendable {
                 // The server or the connection is gone. The write stays unacknowledged in the ledger.
                 guard configuration.isPersistent else { return }
             }
-            if isThrottled.withLock({ $0 }) { usleep(50_000) }
+            let pause = pauseMicroseconds.withLock { $0 }
+            if pause > 0 { usleep(pause) }
             guard !isDone else { continue }
             usleep(20_000)
             guard configuration.isPersistent else { continue }

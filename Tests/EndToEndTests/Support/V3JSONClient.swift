@@ -37,6 +37,16 @@ final class V3JSONClient {
         return try call("kv/put", body).flatMap(Self.revision)
     }
 
+    /// Gives all keys the same value in one transaction. Returns its revision, or nil if it failed.
+    func put(keys: [String], _ value: String, lease: Int64 = 0) throws -> Int64? {
+        if keys.count * value.utf8.count > Self.maxJSONValueBytes {
+            return try writer.put(keys: keys, Data(value.utf8), lease: lease)
+        }
+        let encoded = Self.base64(value)
+        let puts = keys.map { ["request_put": ["key": Self.base64($0), "value": encoded, "lease": "\(lease)"]] }
+        return try call("kv/txn", ["success": puts]).flatMap(Self.revision)
+    }
+
     /// Returns the keys with `prefix` in key order, at `revision` or, if that is 0, at the current revision.
     func range(_ prefix: String, at revision: Int64 = 0) throws -> (states: [KeyState], revision: Int64) {
         // The range end of a prefix is the prefix with its last byte incremented.

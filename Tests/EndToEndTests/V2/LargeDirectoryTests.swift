@@ -36,8 +36,10 @@ struct LargeDirectoryTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
         let leader = try cluster.leader()
-        try fill(leader, keys: 5000)
-        let expected = (0..<5000).map { "/big/k\($0)" }.sorted()
+        // A listing of more than 4,096 nodes goes through a temporary file.
+        let keyCount = Soak.count(4200, soak: 5000)
+        try fill(leader, keys: keyCount)
+        let expected = (0..<keyCount).map { "/big/k\($0)" }.sorted()
         let term = try leader.client().get("/big/k0").headers["x-raft-term"]
         for member in cluster.members {
             let index = try member.client().get("/big/k1", "quorum=true").headers["x-etcd-index"]

@@ -79,10 +79,10 @@ struct RestartTests {
         try server.stop()
         try server.restart()
         let fixedBytes = try bytesRead()
-        let value = String(repeating: "v", count: 4000)
+        let value = String(repeating: "v", count: 3000)
         for batch in 0..<50 {
-            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("\(batch)/\($0)"), "value": value]] }
-            try #require(try V3JSONClient(port: server.port).call("kv/txn", ["success": puts]) != nil)
+            let keys = (0..<100).map { "\(batch)/\($0)" }
+            try #require(try V3JSONClient(port: server.port).put(keys: keys, value) != nil)
         }
         try server.stop()
         try server.restart()

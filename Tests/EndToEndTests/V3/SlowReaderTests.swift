@@ -68,7 +68,7 @@ struct SlowReaderTests {
         // A page also ends after 5 ms, so the number of its keys varies.
         #expect((50_000..<1_500_000).contains(try bufferedBytes()), "only the first pages are buffered")
         _ = try #require(try V3JSONClient(port: server.port).call("kv/compaction", ["revision": "\(revision)"]))
-        #expect(try eventually(within: 55) { try query("SELECT count(*) FROM revisions", server) == "40\n" })
+        #expect(try eventually(within: 55, pause: 0.25) { try query("SELECT count(*) FROM revisions", server) == "40\n" })
         #expect(try (1...20).contains(countValues("x", in: stream)) && countValues("y", in: stream) == 0)
         #expect(try eventually { try bufferedBytes() < 50_000 })
     }

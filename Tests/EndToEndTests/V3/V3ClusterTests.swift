@@ -52,7 +52,7 @@ struct V3ClusterTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "500"])
         try cluster.start()
         let writers = Writers(on: cluster.ports)
-        for _ in 1...3 {
+        for _ in 1...Soak.count(2, soak: 3) {
             let before = writers.puts.count
             #expect(eventually(within: 20) { writers.puts.count > before + 60 })
             let victim = try cluster.leader()

@@ -48,12 +48,10 @@ struct V3CompactionTests {
         let server = try Server(testDir("data"), environment: ["ETCLITE_TREE_SPARE_BYTES": "\(sparePages * 4096)"])
         let client = V3JSONClient(port: server.port)
         // With two changes in a page, a step of the compaction frees fewer pages than are spare.
-        let value = V3JSONClient.base64(String(repeating: "v", count: 1500))
+        let value = String(repeating: "v", count: 1500)
+        let keys = (0..<100).map { "/k/\($0)" }
         var revision: Int64 = 0
-        for _ in 1...90 {
-            let puts = (0..<100).map { ["request_put": ["key": V3JSONClient.base64("/k/\($0)"), "value": value]] }
-            revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
-        }
+        for _ in 1...90 { revision = try #require(try client.put(keys: keys, value)) }
         try #require(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
         var longest = 0
         let isSwept = eventually(within: 120) {

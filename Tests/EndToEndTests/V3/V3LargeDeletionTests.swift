@@ -10,13 +10,11 @@ struct V3LargeDeletionTests {
     private let range = ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")]
 
     /// - Returns: The last revision.
-    private func fill(_ client: V3JSONClient, lease: String = "0", value: String = "old") throws -> Int64 {
+    private func fill(_ client: V3JSONClient, lease: Int64 = 0, value: String = "old") throws -> Int64 {
         var revision: Int64 = 0
         for start in stride(from: 0, to: keys.count, by: 100) {
-            let puts = keys[start..<start + 100].map {
-                ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64(value), "lease": lease]]
-            }
-            revision = try #require(try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision))
+            let batch = Array(keys[start..<start + 100])
+            revision = try #require(try client.put(keys: batch, value, lease: lease))
         }
         return revision
     }
@@ -36,7 +34,7 @@ struct V3LargeDeletionTests {
         _ = try #require(try client.call("lease/grant", ["ID": "7", "TTL": "3600"]))
         // Together more than fits into a fragment.
         let value = String(repeating: "v", count: 5000)
-        let filled = try fill(client, lease: "7", value: value)
+        let filled = try fill(client, lease: 7, value: value)
         let request: [String: Any] = ["prev_kv": true, "fragment": isFragmented].merging(range) { one, _ in one }
         let json = try JSONSerialization.data(withJSONObject: ["create_request": request])
         try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
@@ -112,7 +110,7 @@ struct V3LargeDeletionTests {
         _ = try #require(try client.call("kv/deleterange", range))
         // All fragments are queued before the client reads the first.
         let eventsSent = { try MetricsPage(port: server.port).values["etcd_debugging_mvcc_events_total"] }
-        try #require(eventually(within: 300) { (try? eventsSent()) == 60 })
+        try #require(eventually(within: 300, pause: 0.25) { (try? eventsSent()) == 60 })
         var events = 0
         while events < 60 { events += try #require(try nextResponse(of: watcher)["events"] as? [Any]).count }
         #expect(events == 60)
@@ -136,7 +134,7 @@ struct V3LargeDeletionTests {
         // One copy takes half of the client memory.
         let stalled = try (0..<2).map { _ in try watch(["prev_kv": true]) }
         let revision = try #require(try client.call("kv/deleterange", range).flatMap(V3JSONClient.revision))
-        try #require(try eventually(within: 120) { try metric("etcd_debugging_mvcc_events_total") == 400 })
+        try #require(try eventually(within: 120, pause: 0.25) { try metric("etcd_debugging_mvcc_events_total") == 400 })
         let events = try nextResponse(of: watch(["start_revision": "\(revision)"]))["events"] as? [Any]
         #expect(try events?.count == 200 && metric("etclite_client_connections_evicted_total") == 0)
         #expect(try metric("etclite_client_buffered_bytes") < 20_000_000)

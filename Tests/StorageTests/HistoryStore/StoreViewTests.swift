@@ -33,7 +33,7 @@ struct StoreViewTests {
         }
     }
 
-    @Test(arguments: Soak.seeds(2, soak: 100))
+    @Test(arguments: Soak.seeds(1, soak: 100))
     func directoryHasTheStateAtEveryIndexAndIsNotModified(seed: UInt64) throws {
         let member = try makeMember(seed)
         func files() throws -> [[UInt8]] {

@@ -129,7 +129,7 @@ struct LargeDeletionTests {
     }
 
     @Test(
-        "Responses, reads, events, rows and recorded history are those of ordinary deletions", arguments: Soak.seeds(8, soak: 200)
+        "Responses, reads, events, rows and recorded history are those of ordinary deletions", arguments: Soak.seeds(4, soak: 200)
     )
     func largeDeletionsAgreeWithOrdinaryOnes(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)

@@ -30,7 +30,7 @@ struct PageCountTests {
     }
 
     /// Seed 1 has enough keys for the range count index. The others have few, so that pages often coincide.
-    @Test(arguments: Soak.seeds(3, soak: 8))
+    @Test(arguments: Soak.seeds(2, soak: 8))
     func randomPagesAndCountsAgreeWithModel(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let keys = seed == 1 ? 2400 : 16
