@@ -70,6 +70,30 @@ struct LockCommandTests {
         #expect(outcome.status == 1 && outcome.err.hasSuffix("session expired\n"), "\(outcome)")
     }
 
+    /// If the first revocation took effect after all, the second one finds no lease.
+    @Test(arguments: [false, true])
+    func revocationWithAnUnknownOutcomeIsRepeated(hasTakenEffect: Bool) async throws {
+        let own = #"{"key":"bC8x","create_revision":"7"}"#
+        let hasTimedOut = Atomic(false)
+        let methods: [String] = try await GRPCStubServer.run { request, _ in
+            switch request.method {
+            case "LeaseGrant": .messages(#"{"ID":"1","TTL":"6000"}"#)
+            case "Txn": .messages(#"{"header":{"revision":"7"},"succeeded":true}"#)
+            case "Range" where (try? Etcdserverpb_RangeRequest(serializedBytes: request.bytes))?.limit == 0:
+                .messages(#"{"kvs":[\#(own)]}"#)
+            case "LeaseRevoke" where !hasTimedOut.exchange(true, ordering: .relaxed): .status(14, "etcdserver: request timed out")
+            case "LeaseRevoke" where hasTakenEffect: .status(5, "etcdserver: requested lease not found")
+            default: .messages("{}")
+            }
+        } _: { server in
+            let outcome = await etcdctl3(["--endpoints", server.url, "lock", "l", "/bin/true"])
+            #expect(outcome.status == 0, "\(outcome)")
+            return server.methods
+        }
+        let revocations = methods.filter { $0 == "LeaseRevoke" }
+        #expect(revocations.count == 2)
+    }
+
     @Test func lossIsReportedWhileTheProgramRuns() async throws {
         let path = FileManager.default.temporaryDirectory.path + "/etclite-lock-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: path) }

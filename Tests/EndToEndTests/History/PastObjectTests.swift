@@ -215,6 +215,32 @@ struct PastObjectTests {
         #expect(try kube(store, "revert --dry-run " + String(earliest.1)).succeeded)
     }
 
+    @Test func kubeRevertRefusesAGapInTheSelectedTimeAndNamesItsEnd() throws {
+        let store = try RevertFixture()
+        // Each process writes one segment. The value is also the revision.
+        for values in [2...3, 4...4, 5...5] {
+            let client = V3JSONClient(port: store.server.port)
+            for value in values {
+                let revision = try client.put("/registry/configmaps/n/c", object("ConfigMap", "c", #","data":\#(value)"#))
+                try #require(revision == Int64(value))
+            }
+            try store.server.stop()
+            if values.upperBound < 5 { try store.server.restart() }
+        }
+        let history = HistoryFiles(of: store.server).path
+        let segments = Files.names(history).filter { $0.hasPrefix("log-") }
+        try #require(segments.count == 3, "\(segments)")
+        Files.remove(history + "/" + segments[1])
+        try store.server.restart()
+
+        let run = try kube(store, "revert --since @2 --dry-run")
+        #expect(run.termination == .exit(1) && run.text.contains("earliest possible start is --since @4."), "\(run.text)")
+        for selection in ["--since @4", "--since @2 --until @3"] {
+            let text = try kube(store, "revert --dry-run " + selection).text
+            #expect(text.contains("configmaps c -n n") && !text.contains("earliest possible start"), "\(selection): \(text)")
+        }
+    }
+
     /// As `kubectl exec -it` does, the terminal merges the two streams and adds carriage returns.
     @Test(.enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
     func scriptOfKubeRevertRunsThroughATerminalAndItsPreviewDoesNot() throws {

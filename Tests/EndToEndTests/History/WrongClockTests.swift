@@ -46,6 +46,9 @@ struct WrongClockTests {
         try clock.set(seconds: 0)
         #expect(try eventually { try hasRightTTL(store.v2.put("/probe", "v", ["ttl": "1000"]).text) })
         runs.append(try store.revert("/", "--to", moment, "--yes"))
+        let undelete = ["--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s", "kube", "undelete", "--yes"]
+        runs.append(try Run(Program.client, undelete + ["--since", moment]))
+        runs.append(try Run(Program.client, undelete + ["--since", "@1", "--until", moment]))
         #expect(try store.values() == ["/k": "bad"])
         try store.server.stop()
         runs += [
