@@ -142,7 +142,8 @@ let targets: [Target] = [
         "Net/HTTPTransport",
         ["Histogram", "Background", "Fairness", "GoCompat", "CResolver", "TLS", logging] + nio + [nioHTTP] + nioTLS),
     .systemLibrary(name: "CZlib", path: "Sources/Net/CZlib", providers: [.apt(["zlib1g-dev"])]),
-    module("Net/GRPCTransport", ["Fairness", "GoCompat", nioHTTP, "CZlib", "HTTPTransport", deque] + nio),
+    .systemLibrary(name: "CNghttp2", path: "Sources/Net/CNghttp2", providers: [.apt(["libnghttp2-dev"])]),
+    module("Net/GRPCTransport", ["Fairness", "GoCompat", "CNghttp2", "CZlib", "HTTPTransport", deque] + nio),
     module("Net/EtcdClient", ["EtcdProto", "GoCompat", "GRPCTransport", "HTTPTransport", protobuf]),
     .target(name: "CResolver", path: "Sources/Net/CResolver", linkerSettings: [.linkedLibrary("resolv")]),
     module(

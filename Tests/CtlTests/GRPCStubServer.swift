@@ -79,7 +79,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
                 clientPort: call.remoteAddress?.port, requiresLeader: call.hasLeader == "true")
             received.withLock { $0.append(request) }
             switch makeResponse(request, requests.count) {
-            case .status(let code, let message): return call.finish(code, message)
+            case .status(let code, let message): return call.finish(GRPCStatus(code: code, message: message))
             case .noResponse: return
             case .bytes(let bytes): call.send(ByteBuffer(bytes: bytes))
             case .messages(let lines):
@@ -90,7 +90,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
                     call.send(ByteBuffer(bytes: bytes ?? []))
                 }
             }
-            call.finish(0, "")
+            call.finish(.ok)
         }
     }
 }

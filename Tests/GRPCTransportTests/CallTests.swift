@@ -33,6 +33,15 @@ struct CallTests {
         }
     }
 
+    @Test(arguments: [nil, 100])
+    func limitOnStreamsIsAnnouncedOnlyIfItIsConfigured(limit: Int?) throws {
+        var limits = GRPCLimits()
+        limits.announcedMaxCalls = limit
+        let settings = try #require(try TestClient(limits).frames(all: true).first).payload
+        let names = stride(from: 0, to: settings.count, by: 6).map { settings[$0 + 1] }
+        #expect(names.contains(3) == (limit != nil))
+    }
+
     @Test("Responses that complete together are sent in one write")
     func simultaneousResponsesShareOneWrite() throws {
         let client = try TestClient()
@@ -41,7 +50,7 @@ struct CallTests {
         _ = try client.frames()
         for call in client.responder.held {
             call.send(ByteBuffer(string: "x"))
-            call.finish(0, "")
+            call.finish(.ok)
         }
         client.channel.embeddedEventLoop.run()
         let write = try #require(try client.channel.readOutbound(as: ByteBuffer.self))
@@ -124,7 +133,7 @@ struct CallTests {
         #expect(client.responder.endedCount == 1 && client.responder.events == ["/t/Hold", "m"])
         let call = try #require(client.responder.held.first)
         call.send(ByteBuffer(string: "late"))
-        call.finish(0, "")
+        call.finish(.ok)
         #expect(try client.frames().isEmpty)
         client.channel.close(promise: nil)
         client.channel.embeddedEventLoop.run()
@@ -175,7 +184,7 @@ struct CallTests {
         #expect(try client.frames() == [TestFrame(type: 7, flags: 0, stream: 0, payload: [0, 0, 0, 1, 0, 0, 0, 0])])
         try client.call("/t/Echo", "x", stream: 3)
         #expect(client.channel.isActive && client.responder.events == ["/t/Hold"])
-        client.responder.held.first?.finish(0, "")
+        client.responder.held.first?.finish(.ok)
         #expect(try client.frames().last?.stream == 1)
         #expect(!client.channel.isActive)
     }
@@ -188,7 +197,7 @@ struct CallTests {
         try client.call("/t/Echo", "x", stream: 3)
         // DATA on stream 0 is a connection error.
         try client.send(0, 0, 0, [])
-        let payloads = try client.frames().filter { $0.type == 7 }.map(\.payload)
+        let payloads = try client.frames().filter { $0.type == 7 }.map { Array($0.payload.prefix(8)) }
         #expect(payloads == [[0, 0, 0, 1, 0, 0, 0, 0], [0, 0, 0, 1, 0, 0, 0, 1]])
     }
 

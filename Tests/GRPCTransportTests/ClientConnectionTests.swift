@@ -20,17 +20,26 @@ struct ClientConnectionTests {
         connection.begin(call, until: .distantFuture)
     }
 
-    private func send(_ type: UInt8, flags: UInt8 = 0, stream: UInt32 = 0, _ payload: ByteBuffer = ByteBuffer()) throws {
-        var frame = ByteBuffer()
-        frame.writeFrameHeader(payload.readableBytes, type, flags, stream)
-        frame.writeImmutableBuffer(payload)
-        try channel.writeInbound(frame)
+    private enum FrameType: UInt8 {
+        case data = 0
+        case headers = 1
+        case reset = 3
+        case settings = 4
+        case ping = 6
+        case goAway = 7
+    }
+
+    private func send(_ type: FrameType, flags: UInt8 = 0, stream: UInt32 = 0, _ payload: ByteBuffer = ByteBuffer()) throws {
+        try channel.writeInbound(ByteBuffer(bytes: TestClient.frame(type.rawValue, flags, stream, Array(buffer: payload))))
+    }
+
+    /// Sends the head of a response, which may also be its trailers.
+    private func sendHead(_ fields: [UInt8] = [], endsStream: Bool) throws {
+        try send(.headers, flags: endsStream ? 5 : 4, stream: 1, ByteBuffer(bytes: TestClient.field(":status", "200") + fields))
     }
 
     private func sendSuccess() throws {
-        var (writer, block) = (HPACKWriter(), ByteBuffer())
-        writer.writeTrailersOnly(0, "", http: 200, into: &block)
-        try send(FrameType.headers, flags: FrameFlag.endHeaders | FrameFlag.endStream, stream: 1, block)
+        try sendHead(TestClient.field("grpc-status", "0"), endsStream: true)
         #expect(try call.nextMessages(on: channel.eventLoop).wait() == nil)
     }
 
@@ -41,27 +50,31 @@ struct ClientConnectionTests {
     }
 
     @Test(arguments: [false, true]) func lostCallMayBeRepeatedOnlyIfUnsent(isSent: Bool) throws {
-        if isSent { try send(FrameType.settings) }
+        if isSent { try send(.settings) }
         #expect(mayRepeat() == !isSent)
     }
 
     @Test(arguments: [0, 1] as [UInt64]) func callMayBeRepeatedOnlyIfGoAwayExcludesIt(lastStream: UInt64) throws {
-        try send(FrameType.settings)
-        try send(FrameType.goAway, ByteBuffer(integer: lastStream << 32))
+        try send(.settings)
+        try send(.goAway, ByteBuffer(integer: lastStream << 32))
         #expect(mayRepeat() == (lastStream == 0))
     }
 
-    @Test(arguments: [FrameErrorCode.refusedStream, .cancel]) func resetCallMayBeRepeatedOnlyIfRefused(code: FrameErrorCode)
-        throws
-    {
-        try send(FrameType.settings)
-        try send(FrameType.reset, stream: 1, ByteBuffer(integer: code.rawValue))
+    @Test(arguments: [HTTP2ErrorCode.refusedStream, .cancel])
+    func resetCallMayBeRepeatedOnlyIfRefused(code: HTTP2ErrorCode) throws {
+        try send(.settings)
+        try send(.reset, stream: 1, ByteBuffer(integer: code.value))
         #expect(mayRepeat() == (code == .refusedStream))
     }
 
+    @Test func serverThatAnswersInHTTP1DoesNotSpeakGRPC() throws {
+        try channel.writeInbound(ByteBuffer(string: "HTTP/1.1 400 Bad Request\r\n\r\n"))
+        #expect(throws: GRPCClient.Failure.unsupported) { try call.nextMessages(on: channel.eventLoop).wait() }
+    }
+
     @Test func callFinishesAfterGoAwayAndIsTheLast() throws {
-        try send(FrameType.settings)
-        try send(FrameType.goAway, ByteBuffer(integer: 0x7fff_ffff << 32 as UInt64))
+        try send(.settings)
+        try send(.goAway, ByteBuffer(integer: 0x7fff_ffff << 32 as UInt64))
         try sendSuccess()
         #expect(!connection.isOpen)
     }
@@ -72,42 +85,39 @@ struct ClientConnectionTests {
         channel.embeddedEventLoop.advanceTime(by: .seconds(seconds))
         var count = 0
         while let frame = try channel.readOutbound(as: ByteBuffer.self) {
-            if FrameHeader(frame)?.type == FrameType.ping { count += 1 }
+            if frame.getInteger(at: frame.readerIndex + 3) == FrameType.ping.rawValue { count += 1 }
         }
         return count
     }
 
     @Test func silentServerIsPingedEveryTenSecondsAndThenGivenUp() throws {
-        try send(FrameType.settings)
+        try send(.settings)
         #expect(try pings(within: 9) == 0 && pings(within: 1) == 1)
-        try send(FrameType.ping, flags: FrameFlag.endStream, ByteBuffer(integer: 0 as UInt64))
+        try send(.ping, flags: 1, ByteBuffer(integer: 0 as UInt64))
         #expect(try pings(within: 9) == 0 && pings(within: 6) == 1 && connection.isOpen)
         #expect(try pings(within: 1) == 0 && !connection.isOpen)
         #expect(mayRepeat() == false)
     }
 
     @Test func laggingConsumerDoesNotMakeTheServerLookDead() throws {
-        try send(FrameType.settings)
-        var writer = HPACKWriter()
-        var block = ByteBuffer()
-        writer.write([(":status", "200")], into: &block)
-        try send(FrameType.headers, flags: FrameFlag.endHeaders, stream: 1, block)
-        for _ in 0..<4 { try send(FrameType.data, stream: 1, ByteBuffer(repeating: 0, count: 16384)) }
+        try send(.settings)
+        try sendHead(endsStream: false)
+        for _ in 0..<4 { try send(.data, stream: 1, ByteBuffer(repeating: 0, count: 16384)) }
         #expect(try pings(within: 60) == 0 && connection.isOpen)
         connection.close(CancellationError())
     }
 
     @Test func idleConnectionIsNotPinged() throws {
-        try send(FrameType.settings)
+        try send(.settings)
         try sendSuccess()
         #expect(try pings(within: 20) == 0 && connection.isIdle)
         connection.close(CancellationError())
     }
 
     @Test func idleConnectionSurvivesALateReset() throws {
-        try send(FrameType.settings)
+        try send(.settings)
         try sendSuccess()
-        try send(FrameType.reset, stream: 1, ByteBuffer(integer: 0 as UInt32))
+        try send(.reset, stream: 1, ByteBuffer(integer: 0 as UInt32))
         #expect(connection.isIdle)
         connection.close(CancellationError())
     }

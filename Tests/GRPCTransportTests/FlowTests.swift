@@ -23,15 +23,24 @@ struct FlowTests {
         #expect(frames.last?.flags == 5 && client.bufferedBytes == 0)
     }
 
+    @Test func smallResponseOvertakesALargeOneOfAnOlderStream() throws {
+        let client = try TestClient(initialSettings: [0, 4, 0, 0x20, 0, 0])
+        try client.send(8, 0, 0, [0, 0x20, 0, 0])
+        for stream: UInt32 in [1, 3] { try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold")) }
+        for (call, bytes) in zip(client.responder.held, [500_000, 1]) { call.send(ByteBuffer(repeating: 1, count: bytes)) }
+        let streams = try client.frames().filter { $0.type == 0 }.map(\.stream)
+        #expect(streams.count > 30 && streams.prefix(2).contains(3))
+    }
+
     @Test("SETTINGS adjusts the windows of open streams, even below zero")
     func settingsAdjustOpenStreamWindowsEvenBelowZero() throws {
         let client = try TestClient()
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         let call = try #require(client.responder.held.first)
         call.send(ByteBuffer(repeating: 1, count: 995))
+        #expect(try client.frames().filter { $0.type == 0 }.count == 1)
         try client.send(4, 0, 0, [0, 4, 0, 0, 0, 100])
         call.send(ByteBuffer(repeating: 2, count: 95))
-        #expect(try client.frames().filter { $0.type == 0 }.count == 1)
         try client.send(8, 0, 1, [0, 0, 3, 0x84])
         #expect(try client.frames().isEmpty)
         try client.send(8, 0, 1, [0, 0, 0, 100])
@@ -45,12 +54,14 @@ struct FlowTests {
         let call = try #require(client.responder.held.first)
         var notifications = 0
         call.onWritable = { notifications += 1 }
+        call.send(ByteBuffer(repeating: 1, count: 65_530))
+        #expect(try client.frames().filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 65_535)
         while call.isWritable { call.send(ByteBuffer(repeating: 1, count: 10_000)) }
-        #expect(call.unsentBytes > GRPCLimits.writeHighWatermark)
+        #expect(call.stream.unsentBytes > GRPCLimits.writeHighWatermark)
         try client.send(8, 0, 0, [0, 0x20, 0, 0])
         #expect(notifications == 0)
         try client.send(8, 0, 1, [0, 0x20, 0, 0])
-        #expect(notifications == 1 && call.isWritable && call.unsentBytes == 0)
+        #expect(notifications == 1 && call.isWritable && call.stream.unsentBytes == 0)
     }
 
     @Test("A client whose socket is full at every tick but drains in between does not time out")
@@ -134,30 +145,22 @@ struct FlowTests {
         #expect(client.wasClosedByServer == !acknowledges)
     }
 
-    @Test("PINGs are acknowledged, but a flood of PINGs or stream resets closes the connection")
-    func pingOrResetFloodClosesConnection() throws {
-        var client = try TestClient()
+    @Test func pingIsAcknowledgedWithItsPayload() throws {
+        let client = try TestClient()
         try client.send(6, 0, 0, [1, 2, 3, 4, 5, 6, 7, 8])
         #expect(try client.frames(all: true).last == TestFrame(type: 6, flags: 1, stream: 0, payload: [1, 2, 3, 4, 5, 6, 7, 8]))
-        for _ in 0..<3_000 where client.channel.isActive { try client.send(6, 0, 0, [0, 0, 0, 0, 0, 0, 0, 0]) }
-        #expect(!client.channel.isActive)
-        #expect(try client.frames().last?.payload.suffix(15) == Array("\u{0b}too_many_pings".utf8)[...])
-
-        client = try TestClient()
-        for stream in 0..<3_000 where client.channel.isActive {
-            try client.send(1, 4, UInt32(2 * stream + 1), TestClient.headerBlock("/t/Hold"))
-            try client.send(3, 0, UInt32(2 * stream + 1), [0, 0, 0, 8])
-        }
-        #expect(!client.channel.isActive && client.responder.endedCount == client.responder.held.count)
     }
 
-    @Test func floodOfProvokedResetsClosesConnection() throws {
+    /// By default, nghttp2 would end the connection after 1,000 of either.
+    @Test func cancellationsAndFramesForEndedStreamsKeepTheConnection() throws {
         let client = try TestClient()
-        for stream in 0..<3_000 where client.channel.isActive {
-            try client.send(1, 4, UInt32(2 * stream + 1), TestClient.headerBlock("/t/Hold"))
-            try client.send(8, 0, UInt32(2 * stream + 1), [0, 0, 0, 0])
-        }
-        #expect(!client.channel.isActive)
+        let streams = stride(from: UInt32(1), to: 2500, by: 2)
+        try client.send(raw: streams.flatMap { TestClient.frame(1, 4, $0, TestClient.headerBlock("/t/Hold")) })
+        try client.send(raw: streams.flatMap { TestClient.frame(3, 0, $0, [0, 0, 0, 8]) })
+        try client.send(raw: streams.flatMap { TestClient.frame(0, 0, $0, [0]) })
+        #expect(client.responder.endedCount == 1250)
+        try client.call("/t/Echo", "served", stream: 2501)
+        #expect(TestClient.response(try client.frames(), stream: 2501).text == "served")
     }
 
     @Test("A cancelled call counts against the limit while the responder holds it")

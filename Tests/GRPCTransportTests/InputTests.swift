@@ -6,7 +6,7 @@ import Testing
 
 @testable import GRPCTransport
 
-@Suite("Compressed, paused and flooding gRPC requests")
+@Suite("Compressed and paused gRPC requests")
 struct InputTests {
     private static let gzipField = [("grpc-encoding", "gzip")]
 
@@ -48,67 +48,13 @@ struct InputTests {
         #expect(client.responder.events == ["/t/Hold", "one", "", "onetwo", "plain", "input end"])
     }
 
-    @Test("A large message is decompressed over several turns, during which other calls are served and its memory is charged")
-    func largeMessageYieldsEventLoop() throws {
-        let client = try TestClient()
-        try hold(client, Self.letters(1 << 20) + Self.letters(1))
-        try hold(client, Self.letters(2), stream: 3)
-        try client.call("/t/Echo", "meanwhile", stream: 5)
-        #expect(TestClient.response(try client.frames(), stream: 5).text == "meanwhile")
-        #expect(client.responder.events == ["/t/Hold", "/t/Hold", "/t/Echo"])
-        #expect(client.bufferedBytes > GRPCLimits.inputBytesPerTurn)
-        client.runTurns()
-        #expect(client.responder.events.dropFirst(3).map(\.utf8.count) == [1 << 20, 1, 9, 2, 9])
-        #expect(client.bufferedBytes == 0)
-    }
-
-    @Test("Connections share one allowance for decompression, and take turns")
-    func connectionsShareAllowance() throws {
-        let client = try TestClient()
-        let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
-        defer { other.close(promise: nil) }
-        try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        try client.server.adopt(other, AcceptedSocket(isEncrypted: false, commonName: [], listener: nil) {})
-        try hold(client, Self.letters(1 << 20))
-        let headers = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold", Self.gzipField))
-        try other.writeInbound(
-            ByteBuffer(bytes: TestClient.frame(4, 0, 0, []) + headers + TestClient.frame(0, 1, 1, Self.letters(1))))
-        #expect(client.responder.events == ["/t/Hold", "/t/Hold"])
-        client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(3))
-        #expect(client.responder.events.dropFirst(2).map(\.utf8.count) == [1, 9])
-        client.runTurns()
-        #expect(client.responder.events.dropFirst(4).map(\.utf8.count) == [1 << 20, 9])
-    }
-
-    @Test("A flood of small messages is delivered in turns and in order, and delays neither unary calls nor a quiet connection")
-    func smallMessagesYieldEventLoop() throws {
-        let client = try TestClient()
-        let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
-        defer { other.close(promise: nil) }
-        try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        try client.server.adopt(other, AcceptedSocket(isEncrypted: false, commonName: [], listener: nil) {})
-        let flood = (0..<1800).map { "\($0)" }
-        try hold(client, flood.flatMap { TestClient.message(Array($0.utf8)) })
-        try client.call("/t/Echo", "meanwhile", stream: 3)
-        #expect(TestClient.response(try client.frames(), stream: 3).text == "meanwhile")
-        let headers = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold"))
-        try other.writeInbound(ByteBuffer(bytes: TestClient.frame(4, 0, 0, []) + headers))
-        let keepAlive = ByteBuffer(bytes: TestClient.frame(0, 0, 1, TestClient.message(Array("alive".utf8))))
-        for _ in 0..<100 { try other.writeInbound(keepAlive) }
-        #expect(client.responder.events.count { $0 == "alive" } == 100)
-        #expect(client.responder.events.count { Int($0) != nil } < 600)
-        client.runTurns()
-        #expect(client.responder.events.filter { Int($0) != nil } == flood && client.responder.events.last == "input end")
-        #expect(client.bufferedBytes == 0)
-    }
-
     @Test("The size limit applies to the decompressed message", arguments: [(300_000, true), (300_001, false), (8 << 20, false)])
     func limitAppliesAfterDecompression(bytes: Int, isServed: Bool) throws {
         var limits = GRPCLimits()
         limits.maxMessageBytes = 300_000
         let client = try TestClient(limits)
         try hold(client, Self.letters(bytes))
-        client.runTurns()
+        client.runTimers()
         let trailers = TestClient.response(try client.frames(), stream: 1).trailers
         #expect(trailers.contains("after decompression larger than max") != isServed, "\(trailers)")
         #expect(client.responder.events.count == (isServed ? 3 : 1) && client.bufferedBytes == 0)
@@ -118,21 +64,11 @@ struct InputTests {
         let client = try TestClient(budget: MemoryBudget(maxBytes: 1 << 20))
         let other = client.takeOverdraft()
         try hold(client, Self.letters(2 << 20))
-        client.runTurns()
-        #expect(client.responder.events == ["/t/Hold"] && client.responder.held.first?.inflater == nil)
+        client.runTimers()
+        #expect(client.responder.events == ["/t/Hold"])
         other.close()
-        client.runTurns()
+        client.runTimers()
         #expect(client.responder.events.count == 3 && client.bufferedBytes == 0)
-    }
-
-    @Test("A call that is cancelled during decompression releases its memory and delays no other")
-    func cancelledCallIsReleased() throws {
-        let client = try TestClient()
-        try hold(client, Self.letters(1 << 20), isLast: false)
-        try client.send(3, 0, 1, [0, 0, 0, 8])
-        try hold(client, Self.letters(2), stream: 3)
-        client.runTurns()
-        #expect(client.responder.events == ["/t/Hold", "/t/Hold", "aa", "input end"] && client.bufferedBytes == 0)
     }
 
     @Test("An invalid compressed message ends only its call, with Internal")

@@ -13,15 +13,21 @@ struct MemoryBudgetTests {
         let client = try TestClient(initialSettings: Self.zeroWindow)
         try client.send(1, 4, 1, TestClient.headerBlock("/t/EchoAll"))
         let requests = Array([[UInt8]](repeating: TestClient.message([1, 2]), count: 2000).joined())
-        for _ in 0..<10 { try client.send(0, 0, 1, requests) }
+        var window = client.server.firstWindow
+        var sentBytes = 0
+        while window >= requests.count {
+            try #require(sentBytes < 200_000, "the window stays closed while the responses are unread")
+            try client.send(0, 0, 1, requests)
+            sentBytes += requests.count
+            let updates = try client.frames(all: true).filter { $0.type == 8 && $0.stream == 1 }
+            window += updates.map { $0.payload.reduce(0) { $0 << 8 | Int($1) } }.reduce(0, +) - requests.count
+        }
         try client.send(0, 1, 1, [])
-        client.runTurns()
         #expect(client.server.receivedBytes < 20_000, "responses stop at one call's limit on unsent bytes")
-        #expect((140_000..<300_000).contains(client.bufferedBytes))
+        #expect((sentBytes..<300_000).contains(client.bufferedBytes))
         for stream: UInt32 in [0, 1] { try client.send(8, 0, stream, [0, 0x20, 0, 0]) }
-        client.runTurns()
         let frames = try client.frames()
-        #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == 140_000 && frames.last?.flags == 5)
+        #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == sentBytes && frames.last?.flags == 5)
         #expect(client.server.budget.usedBytes == 0)
     }
 
@@ -54,16 +60,6 @@ struct MemoryBudgetTests {
         #expect(refused > 0 && refused + greedy.responder.held.count == 500 && budget.usedBytes < budget.maxBytes)
         try other.call("/t/Echo", "served", stream: 1)
         #expect(TestClient.response(try other.frames(), stream: 1).text == "served")
-    }
-
-    @Test func cancellingManyOpenStreamsKeepsTheConnection() throws {
-        var limits = GRPCLimits()
-        limits.maxOverheadFrames = 20
-        let (client, streams) = (try TestClient(limits), stride(from: UInt32(1), to: 200, by: 2))
-        for stream in streams { try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold")) }
-        client.runTurns()
-        try client.send(raw: streams.flatMap { TestClient.frame(3, 0, $0, [0, 0, 0, 8]) })
-        #expect(client.channel.isActive && client.responder.endedCount == 100)
     }
 
     @Test func largeMessageGetsNoWindowUntilItsTurn() throws {

@@ -87,7 +87,7 @@ struct PlainRequestTests {
         try client.send(1, 5, 1, Self.head("GET", "/hold"))
         let exchange = try #require(http.held.first)
         exchange.startStream(.ok, .json)
-        exchange.push(StreamChunk(ByteBuffer(string: "event"), allocator: ByteBufferAllocator()))
+        exchange.push(ByteBuffer(string: "event"))
         exchange.flush()
         #expect(Self.body(try client.frames(), 1) == "event")
         try client.send(3, 0, 1, [0, 0, 0, 8])
@@ -100,7 +100,7 @@ struct PlainRequestTests {
         try client.send(1, 5, 1, Self.head("GET", "/hold"))
         let exchange = try #require(http.held.first)
         exchange.startStream(.ok, .json)
-        let chunk = StreamChunk(ByteBuffer(repeating: 0x61, count: 100_000), allocator: ByteBufferAllocator())
+        let chunk = ByteBuffer(repeating: 0x61, count: 100_000)
         for _ in 0..<3 { exchange.push(chunk) }
         exchange.flush()
         try client.send(1, 5, 3, Self.head("GET", "/a"))
@@ -126,15 +126,16 @@ struct PlainRequestTests {
         #expect(budget.usedBytes == 0)
     }
 
-    @Test func streamEndsWhileItsWindowIsNegative() throws {
+    @Test func streamEndsOnceItsNegativeWindowIsOpened() throws {
         let client = try TestClient(http: http)
         try client.send(1, 5, 1, Self.head("GET", "/hold"))
         let exchange = try #require(http.held.first)
         exchange.startStream(.ok, .json)
-        exchange.push(StreamChunk(ByteBuffer(string: "event"), allocator: ByteBufferAllocator()))
+        exchange.push(ByteBuffer(string: "event"))
         try client.send(4, 0, 0, [0, 4, 0, 0, 0, 5])
         try client.send(4, 0, 0, [0, 4, 0, 0, 0, 0])
         exchange.endStream()
+        try client.send(8, 0, 1, [0, 0, 0, 6])
         let frames = try client.frames()
         #expect(Self.body(frames, 1) == "event" && (frames.last?.flags ?? 0) & 1 == 1)
     }

@@ -17,36 +17,36 @@ final class TestResponder: GRPCResponder {
         case "/t/Echo":
             call.onMessage = { message in
                 call.send(message)
-                call.finish(0, "")
+                call.finish(.ok)
             }
         case "/t/Short": call.onMessage = { call.respond($0) }
         case "/t/EchoAll":
             call.onMessage = { call.send($0) }
-            call.onInputEnd = { call.finish(0, "") }
+            call.onInputEnd = { call.finish(.ok) }
         case "/t/Metadata":
             let text = "\(call.token ?? "-") \(call.hasLeader ?? "-") \(call.authorization ?? "-")"
             call.onMessage = { _ in
                 call.send(ByteBuffer(string: text))
-                call.finish(0, "")
+                call.finish(.ok)
             }
         case "/t/Name":
             call.onMessage = { _ in
                 call.send(ByteBuffer(bytes: call.commonName))
-                call.finish(0, "")
+                call.finish(.ok)
             }
-        case "/t/Fail": call.finish(5, "etcdserver: requested lease not found: 100% ü")
+        case "/t/Fail": call.finish(GRPCStatus(code: 5, message: "etcdserver: requested lease not found: 100% ü"))
         case "/t/Large":
             // The request message is the size of the response in bytes.
             call.onMessage = { message in
                 call.send(ByteBuffer(repeating: 0x61, count: Int(String(buffer: message)) ?? 0))
-                call.finish(0, "")
+                call.finish(.ok)
             }
         case "/t/Hold":
             held.append(call)
             call.onMessage = { [self] in events.append(String(buffer: $0)) }
             call.onInputEnd = { [self] in events.append("input end") }
             call.onEnd = { [self] in endedCount += 1 }
-        default: call.finish(12, "unknown method")
+        default: call.finish(GRPCStatus(code: 12, message: "unknown method"))
         }
     }
 }
@@ -89,7 +89,7 @@ final class TestClient {
             self?.channel.close(promise: nil)
         }
         try server.adopt(channel, socket)
-        if let settings { try send(4, 0, 0, settings) }
+        if let settings { try send(raw: Self.frame(4, 0, 0, settings) + Self.frame(4, 1, 0, [])) }
     }
 
     deinit {
@@ -146,8 +146,8 @@ final class TestClient {
         return account
     }
 
-    /// Lets the server deliver the input that waits for a later turn.
-    func runTurns() { channel.embeddedEventLoop.advanceTime(by: .milliseconds(500)) }
+    /// Lets the memory budget grant what has waited.
+    func runTimers() { channel.embeddedEventLoop.advanceTime(by: .milliseconds(500)) }
 
     /// The frames received since the last call, without SETTINGS, WINDOW_UPDATE and PING unless `all` is set.
     func frames(all: Bool = false) throws -> [TestFrame] {

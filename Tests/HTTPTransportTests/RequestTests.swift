@@ -79,7 +79,7 @@ struct RequestTests {
     @Test("Chunked bodies with extensions and trailers are decoded")
     func chunkedBodyWithExtensionsAndTrailersIsDecoded() throws {
         let head = "PUT /a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: Chunked\r\n\r\n"
-        #expect(try roundTrip(head + "3;x=y\r\nabc\r\n00A \r\n0123456789\r\n0\r\nT: u\r\n\r\n").hasSuffix("complete 13"))
+        #expect(try roundTrip(head + "3;x=y\r\nabc\r\n00A\r\n0123456789\r\n0\r\nT: u\r\n\r\n").hasSuffix("complete 13"))
         #expect(try roundTrip(head + "0\r\n\r\n").hasSuffix("complete 0"))
     }
 
@@ -127,6 +127,43 @@ struct RequestTests {
     @Test("Bare line feeds and leading empty lines are accepted")
     func bareLineFeedsAndLeadingEmptyLinesAreAccepted() throws {
         #expect(try roundTrip("\r\n\r\nGET /a HTTP/1.1\nHost: x\n\n").hasSuffix("get /a none 0"))
+    }
+
+    @Test func bytesBeyondASCIIInTheTargetMeanTheirEscapes() throws {
+        #expect(try roundTrip("GET /ä?b=ü HTTP/1.1\r\nHost: x\r\n\r\n").hasSuffix("get /%C3%A4?b=%C3%BC none 0"))
+    }
+
+    @Test func contentLengthMayBeRepeatedWithTheSameValue() throws {
+        let request = "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\ncontent-length: 3\r\n\r\nabc"
+        #expect(try roundTrip(request).hasSuffix("put /a complete 3"))
+    }
+
+    @Test func fieldMayBeLongerThanNIOHTTP1AllowsByDefault() throws {
+        let value = String(repeating: "v", count: 200_000)
+        #expect(try roundTrip("GET /a HTTP/1.1\r\nHost: x\r\nA: \(value)\r\n\r\n").hasSuffix("get /a none 0"))
+    }
+
+    /// Java's client and `curl --http2` ask for this upgrade.
+    @Test func connectionServesFurtherRequestsAfterADeclinedUpgrade() throws {
+        let client = try server.client()
+        let fields = "Host: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: \r\n"
+        client.send("PUT /a HTTP/1.1\r\n\(fields)Content-Length: 3\r\n\r\nabcGET /b HTTP/1.1\r\n\(fields)\r\n")
+        #expect(try client.receiveResponse().hasSuffix("put /a complete 3"))
+        #expect(try client.receiveResponse().hasSuffix("get /b none 0"))
+        client.send("GET /c HTTP/1.1\r\nHost: x\r\n\r\n")
+        #expect(try client.receiveResponse().hasSuffix("get /c none 0"))
+    }
+
+    @Test func chunkedBodyMayArriveByteByByteAndBeFollowedByARequest() throws {
+        let client = try server.client()
+        client.send("PUT /a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
+        for byte in "4\r\n\n\r\n0\r\n0\r\nEmpty:\r\nT: u\r\n\r".utf8 {
+            client.send([byte])
+            pause(milliseconds: 1)
+        }
+        client.send("\nGET /b HTTP/1.1\r\nHost: x\r\n\r\n")
+        #expect(try client.receiveResponse().hasSuffix("put /a complete 4"))
+        #expect(try client.receiveResponse().hasSuffix("get /b none 0"))
     }
 
     @Test("Field names are case-insensitive and values are trimmed")

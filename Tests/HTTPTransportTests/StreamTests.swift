@@ -10,7 +10,7 @@ struct StreamTests {
         let client = try server.client()
         client.send("GET /stream HTTP/1.1\r\nHost: x\r\n\r\nGET /after HTTP/1.1\r\nHost: x\r\n\r\n")
         #expect(try client.receive(through: "\r\n\r\n").contains("Transfer-Encoding: chunked\r\n"))
-        #expect(try client.receive(through: "0\r\n\r\n") == "00000004\r\none\n\r\n00000004\r\ntwo\n\r\n0\r\n\r\n")
+        #expect(try client.receive(through: "0\r\n\r\n") == "4\r\none\n\r\n4\r\ntwo\n\r\n0\r\n\r\n")
         #expect(try client.receiveResponse().hasSuffix("get /after none 0"))
     }
 
@@ -41,7 +41,7 @@ struct StreamTests {
             #expect(try writer.receiveResponse().hasSuffix("tick"))
         }
         for watcher in watchers {
-            let ticks = ["b", "c", "d"].map { "0000000a\r\n\(String(repeating: $0, count: 10))\r\n" }.joined()
+            let ticks = ["b", "c", "d"].map { "a\r\n\(String(repeating: $0, count: 10))\r\n" }.joined()
             #expect(try watcher.receive(ticks.utf8.count) == Array(ticks.utf8))
         }
     }
@@ -62,7 +62,7 @@ struct StreamTests {
         }
         for number in 1...150 {
             let letter = UnicodeScalar(UInt8(ascii: "a") + UInt8(number % 26))
-            let expected = "000186a0\r\n\(String(filledWith: letter, count: 100_000))\r\n"
+            let expected = "186a0\r\n\(String(filledWith: letter, count: 100_000))\r\n"
             #expect(try String(decoding: watcher.receive(expected.utf8.count), as: UTF8.self) == expected, "chunk \(number)")
         }
     }

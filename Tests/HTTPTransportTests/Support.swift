@@ -19,9 +19,7 @@ final class EchoResponder: HTTPResponder {
     private var isLoopTickPending = false
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
-        let target = request.withTarget { span in
-            String(decoding: span.indices.map { span[$0] }, as: UTF8.self)
-        }
+        let target = request.target
         switch target {
         case "/hold":
             exchange.onInputClosed { [self] in inputClosedCount += 1 }
@@ -44,8 +42,8 @@ final class EchoResponder: HTTPResponder {
             exchange.respond(.ok, .text, body: ByteBuffer(string: "turn"))
         case "/stream":
             exchange.startStream(.ok, .json)
-            exchange.push(StreamChunk(ByteBuffer(string: "one\n"), allocator: ByteBufferAllocator()))
-            exchange.push(StreamChunk(ByteBuffer(string: "two\n"), allocator: ByteBufferAllocator()))
+            exchange.push(ByteBuffer(string: "one\n"))
+            exchange.push(ByteBuffer(string: "two\n"))
             exchange.endStream()
         case "/file":
             // Sent in two parts, the second after the client's half-close has arrived.
@@ -63,8 +61,7 @@ final class EchoResponder: HTTPResponder {
             // One chunk and one flush per stream, as for an event with many watchers.
             ticks += 1
             let size = target == "/tick" ? 10 : 100_000
-            let chunk = StreamChunk(
-                ByteBuffer(repeating: UInt8(ascii: "a") + UInt8(ticks % 26), count: size), allocator: ByteBufferAllocator())
+            let chunk = ByteBuffer(repeating: UInt8(ascii: "a") + UInt8(ticks % 26), count: size)
             for exchange in held {
                 exchange.push(chunk)
                 exchange.flush()
@@ -76,7 +73,7 @@ final class EchoResponder: HTTPResponder {
             isPushing = true
             defer { isPushing = false }
             exchange.startStream(.ok, .json)
-            let chunk = StreamChunk(ByteBuffer(repeating: 0x61, count: 100_000), allocator: ByteBufferAllocator())
+            let chunk = ByteBuffer(repeating: 0x61, count: 100_000)
             var pushed = 0
             while exchange.push(chunk), pushed < 100_000 { pushed += 1 }
             closedCount = pushed
@@ -92,13 +89,8 @@ final class EchoResponder: HTTPResponder {
             exchange.respond(.noContent, nil)
         default:
             let summary = "\(request.verb) \(target) \(request.bodyState) \(request.body.readableBytes)"
-            exchange.respond(.ok, .text, body: ByteBuffer(string: summary)) { fields in
-                if let type = request.bytes(of: .contentType) {
-                    fields.writeString("X-Type: ")
-                    fields.writeBytes(type)
-                    fields.writeString("\r\n")
-                }
-            }
+            let fields = request.bytes(of: .contentType).map { [("X-Type", String(decoding: $0, as: UTF8.self))] } ?? []
+            exchange.respond(.ok, .text, body: ByteBuffer(string: summary), fields: fields)
         }
     }
 }

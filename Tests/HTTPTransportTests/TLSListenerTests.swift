@@ -242,7 +242,7 @@ struct TLSListenerTests {
         #expect(try server.eventually { _, responder in responder.held.count == 1 })
         try server.onLoop { _, responder in
             let exchange = responder.held[0]
-            exchange.push(StreamChunk(ByteBuffer(string: "one"), allocator: ByteBufferAllocator()))
+            exchange.push(ByteBuffer(string: "one"))
             exchange.flush()
             if isAborted { exchange.abort() } else { exchange.endStream() }
         }

@@ -1,12 +1,10 @@
-import NIOCore
-
 /// Access control for browsers: CORS and the allowlist for the `Host` header.
 package struct BrowserPolicy {
     /// Nil allows every origin.
     private let origins: [[UInt8]]?
     /// In lower case. Nil allows every host.
     private let hosts: [[UInt8]]?
-    private let anyOriginHeaders: ByteBuffer
+    private let anyOriginFields = Self.corsFields(origin: "*")
 
     /// - Parameters:
     ///   - list: The allowed origins; `*` or an empty list allows all.
@@ -14,16 +12,13 @@ package struct BrowserPolicy {
     package init(origins list: [String], hosts names: [String]) {
         origins = list.isEmpty || list.contains("*") ? nil : list.map { Self.withoutDefaultPort(Array($0.utf8)) }
         hosts = names.isEmpty || names.contains("*") ? nil : names.map { Array($0.lowercased().utf8) }
-        anyOriginHeaders = Self.corsHeaders(origin: [UInt8(ascii: "*")])
     }
 
-    /// The CORS header lines for this request; empty if its origin is not allowed.
-    package func fields(for request: HTTPRequest) -> ByteBuffer {
-        guard let origins else { return anyOriginHeaders }
-        guard let origin = request.bytes(of: .origin), origins.contains(Self.withoutDefaultPort(origin)) else {
-            return ByteBuffer()
-        }
-        return Self.corsHeaders(origin: origin)
+    /// The CORS header fields for this request; empty if its origin is not allowed.
+    package func fields(for request: HTTPRequest) -> HTTPFieldList {
+        guard let origins else { return anyOriginFields }
+        guard let origin = request.bytes(of: .origin), origins.contains(Self.withoutDefaultPort(origin)) else { return [] }
+        return Self.corsFields(origin: String(decoding: origin, as: UTF8.self))
     }
 
     /// Whether the request has no origin, a listed one, or that of the server itself, which WebSocket libraries send by default.
@@ -40,14 +35,11 @@ package struct BrowserPolicy {
         return hosts.contains(name.map(Token.lowercased)) ? nil : name
     }
 
-    private static func corsHeaders(origin: [UInt8]) -> ByteBuffer {
-        var lines = ByteBuffer()
-        lines.writeStaticString("Access-Control-Allow-Headers: accept, content-type, authorization\r\n")
-        lines.writeStaticString("Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE\r\n")
-        lines.writeStaticString("Access-Control-Allow-Origin: ")
-        lines.writeBytes(origin)
-        lines.writeStaticString("\r\n")
-        return lines
+    private static func corsFields(origin: String) -> HTTPFieldList {
+        [
+            ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
+            ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"), ("Access-Control-Allow-Origin", origin),
+        ]
     }
 
     /// Browsers omit the default port from an origin, while etcd's `--cors` required a port.

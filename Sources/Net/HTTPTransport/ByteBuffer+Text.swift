@@ -16,6 +16,12 @@ extension OutputRawSpan {
     package mutating func append(_ bytes: [UInt8]) { bytes.withUnsafeBytes { append(copying: $0) } }
 
     /// - Precondition: The span has enough free capacity.
+    mutating func append(text: String) {
+        var text = text
+        text.withUTF8 { append(copying: UnsafeRawBufferPointer($0)) }
+    }
+
+    /// - Precondition: The span has enough free capacity.
     @inlinable
     package mutating func append(copying bytes: UnsafeRawBufferPointer) {
         withUnsafeMutableBytes { storage, count in

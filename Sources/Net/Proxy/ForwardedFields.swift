@@ -53,22 +53,12 @@ enum ForwardedFields {
         }
     }
 
-    /// Writes the response fields that are forwarded to the client.
-    static func write(_ headers: HTTPHeaders, into lines: inout ByteBuffer) {
-        let connectionOptions = connectionOptions(in: headers.map { ($0.name, $0.value) })
-        for (name, value) in headers {
-            let lowercasedName = name.lowercased()
-            if hopByHop.contains(lowercasedName) || setByProxy.contains(lowercasedName)
-                || connectionOptions.contains(lowercasedName)
-            {
-                continue
-            }
+    /// The response fields that are forwarded to the client.
+    static func responseFields(_ headers: HTTPHeaders) -> HTTPFieldList {
+        let omitted = hopByHop.union(setByProxy).union(connectionOptions(in: headers.map { ($0.name, $0.value) }))
+        return headers.filter { name, value in
             // Defence in depth: the response parser should already reject line breaks in values.
-            guard !value.utf8.contains(where: { $0 == 10 || $0 == 13 || $0 == 0 }) else { continue }
-            lines.writeString(name)
-            lines.writeStaticString(": ")
-            lines.writeString(value)
-            lines.writeStaticString("\r\n")
+            !omitted.contains(name.lowercased()) && !value.utf8.contains { $0 == 10 || $0 == 13 || $0 == 0 }
         }
     }
 

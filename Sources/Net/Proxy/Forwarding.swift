@@ -127,15 +127,15 @@ final class Forwarding: MemberConnection.ResponseDelegate {
 
     /// Sends a complete response in one write.
     private func respondWhole(_ head: HTTPResponseHead, _ body: ByteBuffer) {
-        exchange.respond(HTTPStatus(UInt16(head.status.code)), nil, body: body) { ForwardedFields.write(head.headers, into: &$0) }
+        let fields = ForwardedFields.responseFields(head.headers)
+        exchange.respond(HTTPStatus(UInt16(head.status.code)), nil, body: body, fields: fields)
         end(closing: false)
     }
 
     private func startStream(_ head: HTTPResponseHead) {
         let length = head.headers.first(name: "Content-Length").flatMap { UInt64($0) }
-        exchange.startStream(HTTPStatus(UInt16(head.status.code)), nil, contentLength: length) {
-            ForwardedFields.write(head.headers, into: &$0)
-        }
+        let fields = ForwardedFields.responseFields(head.headers)
+        exchange.startStream(HTTPStatus(UInt16(head.status.code)), nil, contentLength: length, fields: fields)
     }
 
     /// Whether this is a response to HEAD, whose `Content-Length` describes a body that is not sent.

@@ -73,9 +73,8 @@ package final class ProxyHandler: HTTPResponder {
         guard !configuration.isReadOnly || request.verb == .get else { return exchange.respond(.notImplemented, nil) }
         // Members do not support tunnelling either.
         if request.method == "CONNECT" {
-            return exchange.respond(.notFound, .text, body: ByteBuffer(string: "404 page not found\n")) {
-                $0.writeStaticString("X-Content-Type-Options: nosniff\r\n")
-            }
+            let fields = [("X-Content-Type-Options", "nosniff")]
+            return exchange.respond(.notFound, .text, body: ByteBuffer(string: "404 page not found\n"), fields: fields)
         }
         if path == "/v2/config/local/proxy" { return respondWithEndpoints(to: request, on: exchange) }
         if request.values(of: "via").contains(where: { $0.contains(via) }) {
@@ -108,9 +107,8 @@ package final class ProxyHandler: HTTPResponder {
 
     private func respondWithEndpoints(to request: HTTPRequest, on exchange: HTTPExchange) {
         guard request.verb == .get else {
-            return exchange.respond(.methodNotAllowed, .text, body: ByteBuffer(string: "Method Not Allowed\n")) { fields in
-                fields.writeStaticString("Allow: GET\r\nX-Content-Type-Options: nosniff\r\n")
-            }
+            let fields = [("Allow", "GET"), ("X-Content-Type-Options", "nosniff")]
+            return exchange.respond(.methodNotAllowed, .text, body: ByteBuffer(string: "Method Not Allowed\n"), fields: fields)
         }
         // Parsed URLs contain no quotes or control characters.
         let list = endpoints.available().map { "\"\($0.text)\"" }.joined(separator: ",")

@@ -168,18 +168,18 @@ package final class AuthEndpoint {
         let client = Requester(user: user, address: request.remoteAddress, commonName: request.commonName).client
         replica.changeV2Auth(command, client: client) { [self] result in
             switch result {
-            case .done(.done): exchange.respond(.ok, .json) { [clusterLine] in $0.writeBytes(clusterLine) }
+            case .done(.done): exchange.respond(.ok, .json, fields: clusterFields)
             case .done(.user(let user, let isNew)):
                 var body = ByteBuffer()
                 body.writeJSONString(user.name, after: "{\"user\":")
                 body.writeNames(user.roles, after: ",\"roles\":")
                 body.writeStaticString("}\n")
-                HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterLine)
+                HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterFields)
             case .done(.role(let role, let isNew)):
                 var body = ByteBuffer()
                 body.writeRole(role)
                 body.writeStaticString("\n")
-                HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterLine)
+                HTTPResponses.json(exchange, isNew ? .created : .ok, body, clusterID: clusterFields)
             case .rejected(let error): reject(error, on: exchange)
             case .denied: HTTPResponses.insufficientCredentials(exchange)
             case .unavailable(let reason): rejectAsUnavailable(reason, on: exchange)
@@ -187,26 +187,26 @@ package final class AuthEndpoint {
         }
     }
 
-    private var clusterLine: [UInt8] { clusterID.line(replica.status.clusterID) }
+    private var clusterFields: HTTPFieldList { clusterID.fields(for: replica.status.clusterID) }
 
     private func succeed(_ body: ByteBuffer, on exchange: HTTPExchange) {
         guard body.readableBytes <= maxBytes else {
             return reject(.internalServerError, "auth: the response is too large; request single roles", on: exchange)
         }
-        HTTPResponses.json(exchange, .ok, body, clusterID: clusterLine)
+        HTTPResponses.json(exchange, .ok, body, clusterID: clusterFields)
     }
 
     private func reject(_ status: HTTPStatus, _ text: String, on exchange: HTTPExchange) {
-        HTTPResponses.message(exchange, status, text, clusterID: clusterLine)
+        HTTPResponses.message(exchange, status, text, clusterID: clusterFields)
     }
 
     private func rejectAsUnavailable(_ reason: Unavailable, on exchange: HTTPExchange) {
-        HTTPResponses.message(exchange, .internalServerError, V2Error(reason).cause, clusterID: clusterLine)
+        HTTPResponses.message(exchange, .internalServerError, V2Error(reason).cause, clusterID: clusterFields)
     }
 
     private func reject(_ error: V2AuthError, on exchange: HTTPExchange) {
         let (status, text) = AuthEndpoint.errorResponse(to: error)
-        HTTPResponses.message(exchange, status, Array("auth: ".utf8) + text, clusterID: clusterLine)
+        HTTPResponses.message(exchange, status, Array("auth: ".utf8) + text, clusterID: clusterFields)
     }
 
     /// etcd's status and message for each error.

@@ -245,9 +245,7 @@ package final class KeysEndpoint {
             succeed(.ok, index: index, status.origin, body: scratch, on: exchange)
         case .listed(let file):
             metrics.end(timing)
-            exchange.startStream(.ok, .json, contentLength: file.size) { fields in
-                fields.writeKeysFields(index: index, status.origin, clusterID)
-            }
+            exchange.startStream(.ok, .json, contentLength: file.size, fields: clusterID.keysFields(index: index, status.origin))
             if isHead { return exchange.endStream() }
             let source = CopySource(descriptor: file.descriptor, size: file.size)
             FileTransfer(source, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }.start()
@@ -261,16 +259,14 @@ package final class KeysEndpoint {
 
     private func succeed(_ code: HTTPStatus, index: UInt64, _ origin: ResponseOrigin, body: ByteBuffer, on exchange: HTTPExchange)
     {
-        exchange.respond(code, .json, body: body) { fields in
-            fields.writeKeysFields(index: index, origin, clusterID)
-        }
+        exchange.respond(code, .json, body: body, fields: clusterID.keysFields(index: index, origin))
     }
 
     private func reject(_ error: V2Error, _ timing: RequestMetrics.Timing? = nil, on exchange: HTTPExchange) {
         if let timing { metrics.end(timing, failedWith: error.status) }
         resetScratch()
         error.write(into: &scratch)
-        exchange.respond(error, body: scratch, clusterID.line(replica.status.clusterID))
+        exchange.respond(error, body: scratch, clusterID.fields(for: replica.status.clusterID))
     }
 
     private func resetScratch() {
@@ -280,45 +276,32 @@ package final class KeysEndpoint {
 }
 
 extension HTTPExchange {
-    package func respond(_ error: V2Error, body: ByteBuffer, _ clusterID: [UInt8]) {
-        respond(error.status, .json, body: body) { fields in
-            fields.writeBytes(clusterID)
-            fields.writeStaticString("X-Etcd-Index: ")
-            fields.writeDecimal(error.index)
-            fields.writeStaticString("\r\n")
-        }
+    package func respond(_ error: V2Error, body: ByteBuffer, _ clusterID: HTTPFieldList) {
+        respond(error.status, .json, body: body, fields: clusterID + [("X-Etcd-Index", String(error.index))])
     }
 }
 
-extension ByteBuffer {
-    /// Writes the headers of a successful response.
-    mutating func writeKeysFields(index: UInt64, _ origin: ResponseOrigin, _ clusterID: ClusterIDField) {
-        let first = clusterID.line(origin.clusterID)
-        writeWithOutputRawSpan(minimumWritableBytes: 160) { lines in
-            lines.append(first)
-            lines.append("X-Etcd-Index: ")
-            lines.append(decimal: index)
-            lines.append("\r\nX-Raft-Index: ")
-            lines.append(decimal: origin.commitIndex)
-            lines.append("\r\nX-Raft-Term: ")
-            lines.append(decimal: origin.term)
-            lines.append("\r\n")
-        }
-    }
-}
-
-/// Caches the `X-Etcd-Cluster-Id` header line, since the ID rarely changes.
+/// Caches the header field `X-Etcd-Cluster-Id`, since the ID rarely changes.
 package final class ClusterIDField {
     private var id: UInt64?
-    private var text: [UInt8] = []
+    private var cached: HTTPFieldList = []
 
     package init() {}
 
-    package func line(_ id: UInt64) -> [UInt8] {
+    /// A list of that one field.
+    package func fields(for id: UInt64) -> HTTPFieldList {
         if self.id != id {
             self.id = id
-            text = Array("X-Etcd-Cluster-Id: \(String(id, radix: 16))\r\n".utf8)
+            cached = [("X-Etcd-Cluster-Id", String(id, radix: 16))]
         }
-        return text
+        return cached
+    }
+
+    /// The fields of a successful response about keys.
+    func keysFields(index: UInt64, _ origin: ResponseOrigin) -> HTTPFieldList {
+        [
+            fields(for: origin.clusterID)[0], ("X-Etcd-Index", String(index)), ("X-Raft-Index", String(origin.commitIndex)),
+            ("X-Raft-Term", String(origin.term)),
+        ]
     }
 }

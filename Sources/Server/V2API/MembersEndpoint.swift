@@ -19,49 +19,49 @@ package final class MembersEndpoint {
 
     /// - Parameter name: The rest of the path after `/v2/members/`; empty for the collection.
     package func respond(to request: HTTPRequest, name: [UInt8], on exchange: HTTPExchange) {
-        let clusterLine = clusterID.line(replica.status.clusterID)
+        let clusterFields = clusterID.fields(for: replica.status.clusterID)
         switch request.verb {
-        case .get: list(name, clusterLine, on: exchange)
-        case .post: add(request, clusterLine, on: exchange)
-        case .put where !name.isEmpty, .delete where !name.isEmpty: change(request, name, clusterLine, on: exchange)
+        case .get: list(name, clusterFields, on: exchange)
+        case .post: add(request, clusterFields, on: exchange)
+        case .put where !name.isEmpty, .delete where !name.isEmpty: change(request, name, clusterFields, on: exchange)
         case .put, .delete, .head, .options, .other:
-            HTTPResponses.methodNotAllowed(exchange, allowed: nil, clusterID: clusterLine)
+            HTTPResponses.methodNotAllowed(exchange, allowed: nil, clusterID: clusterFields)
         }
     }
 
-    private func list(_ name: [UInt8], _ clusterLine: [UInt8], on exchange: HTTPExchange) {
+    private func list(_ name: [UInt8], _ clusterFields: HTTPFieldList, on exchange: HTTPExchange) {
         var body = ByteBuffer()
         if name.isEmpty {
             body.writeJSONArray(replica.members.sorted { $0.id < $1.id }, after: "{\"members\":") { $0.writeMember($1) }
             body.writeStaticString("}\n")
-            return HTTPResponses.json(exchange, .ok, body, clusterID: clusterLine)
+            return HTTPResponses.json(exchange, .ok, body, clusterID: clusterFields)
         }
         guard name.span.equals("leader") else {
-            return HTTPResponses.message(exchange, .notFound, "Not found", clusterID: clusterLine)
+            return HTTPResponses.message(exchange, .notFound, "Not found", clusterID: clusterFields)
         }
         let leader = replica.status.leader
         guard leader != 0, let member = replica.members.first(where: { $0.id == leader }) else {
-            return HTTPResponses.message(exchange, .serviceUnavailable, "During election", clusterID: clusterLine)
+            return HTTPResponses.message(exchange, .serviceUnavailable, "During election", clusterID: clusterFields)
         }
         body.writeMember(member)
         body.writeStaticString("\n")
-        HTTPResponses.json(exchange, .ok, body, clusterID: clusterLine)
+        HTTPResponses.json(exchange, .ok, body, clusterID: clusterFields)
     }
 
-    private func add(_ request: HTTPRequest, _ clusterLine: [UInt8], on exchange: HTTPExchange) {
+    private func add(_ request: HTTPRequest, _ clusterFields: HTTPFieldList, on exchange: HTTPExchange) {
         do throws(RequestError) {
             let body = try Self.body(of: request)
             let urls = try Self.peerURLs(in: body)
             // `starting` is an etclite extension, set by a member that adds itself when it joins with `-peers`.
             submit(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) {
-                Self.sendResponse(with: $0, clusterLine, on: exchange)
+                Self.sendResponse(with: $0, clusterFields, on: exchange)
             }
         } catch {
-            HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterLine)
+            HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterFields)
         }
     }
 
-    private func change(_ request: HTTPRequest, _ name: [UInt8], _ clusterLine: [UInt8], on exchange: HTTPExchange) {
+    private func change(_ request: HTTPRequest, _ name: [UInt8], _ clusterFields: HTTPFieldList, on exchange: HTTPExchange) {
         do throws(RequestError) {
             guard let id = Self.id(name) else { throw .noSuchMember(name) }
             // Normalize the ID: the path may have had leading zeros.
@@ -71,10 +71,10 @@ package final class MembersEndpoint {
             // 0 is never a member ID.
             guard id != 0 else { throw .noSuchMember(name) }
             submit(isUpdate ? .update(id, peerURLs: urls) : .remove(id)) {
-                Self.sendResponse(with: $0, for: name, isUpdate: isUpdate, clusterLine, on: exchange)
+                Self.sendResponse(with: $0, for: name, isUpdate: isUpdate, clusterFields, on: exchange)
             }
         } catch {
-            HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterLine)
+            HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterFields)
         }
     }
 
@@ -89,20 +89,20 @@ package final class MembersEndpoint {
     }
 
     private static func sendResponse(
-        with result: MemberChangeResult, for name: [UInt8] = [], isUpdate: Bool = false, _ clusterLine: [UInt8],
+        with result: MemberChangeResult, for name: [UInt8] = [], isUpdate: Bool = false, _ clusterFields: HTTPFieldList,
         on exchange: HTTPExchange
     ) {
         guard exchange.isOpen else { return }
         func reject(_ status: HTTPStatus, _ text: [UInt8]) {
-            HTTPResponses.message(exchange, status, text, clusterID: clusterLine)
+            HTTPResponses.message(exchange, status, text, clusterID: clusterFields)
         }
         switch result {
         case .done(let member?):
             var body = ByteBuffer()
             body.writeMember(member)
             body.writeStaticString("\n")
-            HTTPResponses.json(exchange, .created, body, clusterID: clusterLine)
-        case .done: exchange.respond(.noContent, nil) { fields in fields.writeBytes(clusterLine) }
+            HTTPResponses.json(exchange, .created, body, clusterID: clusterFields)
+        case .done: exchange.respond(.noContent, nil, fields: clusterFields)
         case .idExists: reject(.conflict, Array("membership: ID exists".utf8))
         case .urlExists: reject(.conflict, Array("membership: peerURL exists".utf8))
         case .unknown: reject(.notFound, Array("No such member: ".utf8) + name)

@@ -84,7 +84,7 @@ final class WatchResponder: WatchSink, GuardedCall {
         if isStarted { return }
         startIndex = index
         let status = replica.status
-        exchange.startStream(.ok, .json) { fields in fields.writeKeysFields(index: index, status.origin, clusterID) }
+        exchange.startStream(.ok, .json, fields: clusterID.keysFields(index: index, status.origin))
         exchange.flush()
     }
 
@@ -103,9 +103,9 @@ final class WatchResponder: WatchSink, GuardedCall {
             }
         }
         guard admits(event.event.node.value.count + (event.event.previous?.value.count ?? 0)) else { return cancel() }
-        let chunk = StreamChunk(framed: event.encoded?.buffer ?? Self.encode(event))
+        let chunk = event.encoded?.buffer ?? Self.encode(event)
         // Escapes can make it six times as large.
-        guard admits(chunk.framed.readableBytes) else { return cancel() }
+        guard admits(chunk.readableBytes) else { return cancel() }
         guard isStream else {
             leaveGuard()
             exchange.push(chunk)
@@ -125,18 +125,16 @@ final class WatchResponder: WatchSink, GuardedCall {
     }
 
     private static func encode(_ event: SharedEvent) -> ByteBuffer {
-        let allocator = ByteBufferAllocator()
-        var line = allocator.buffer(capacity: 256)
+        var line = ByteBufferAllocator().buffer(capacity: 256)
         line.writeEvent(event.event)
-        let framed = StreamChunk(line, allocator: allocator).framed
-        event.encoded = framed
-        return framed
+        event.encoded = line
+        return line
     }
 
     private func reject(_ error: V2Error) {
         leaveGuard()
         if isStarted { return exchange.endStream() }
-        exchange.respond(error, body: error.body, clusterID.line(replica.status.clusterID))
+        exchange.respond(error, body: error.body, clusterID.fields(for: replica.status.clusterID))
     }
 }
 

@@ -91,13 +91,11 @@ package final class GRPCRouter: GRPCResponder {
             switch result {
             case .success(let response):
                 call.account.release(.request)
-                call.respond(response)
-                if call.isClosed { return }
-                call.account.release(.response)
-                guard let report = caller.report.take() else { return }
+                let report = caller.report.take()
                 // The report must not keep the request.
-                report.summarize()
-                call.onSent = report.finish
+                report?.summarize()
+                call.respond(response, sent: report?.finish)
+                call.account.release(.response)
             case .failure(let error): call.reject(error)
             }
         }
@@ -135,7 +133,7 @@ package final class GRPCRouter: GRPCResponder {
 }
 
 extension GRPCCall {
-    fileprivate func reject(_ error: V3Error) { finish(Int(error.code.rawValue), error.message) }
+    fileprivate func reject(_ error: V3Error) { finish(GRPCStatus(code: Int(error.code.rawValue), message: error.message)) }
 }
 
 /// Sends the responses of a streaming call as gRPC messages.
@@ -163,6 +161,6 @@ private final class GRPCResponseStream: ResponseStream {
         caller.recordEnd(error)
         caller.clearCancelHandlers()
         call.account.release(.response)
-        call.finish(Int(error?.code.rawValue ?? 0), error?.message ?? "")
+        if let error { call.reject(error) } else { call.finish(.ok) }
     }
 }

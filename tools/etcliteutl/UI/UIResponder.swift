@@ -17,12 +17,15 @@ final class UIResponder: HTTPResponder {
         "page.js": ("text/javascript", PackageResources.page_js),
     ]
 
-    private static let securityFields = [
-        "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; "
-            + "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
-        "Cache-Control: no-store", "Referrer-Policy: no-referrer", "X-Content-Type-Options: nosniff",
-        "Cross-Origin-Resource-Policy: same-origin", "Cross-Origin-Opener-Policy: same-origin",
-    ].map { $0 + "\r\n" }.joined()
+    private static let securityFields: HTTPFieldList = [
+        (
+            "Content-Security-Policy",
+            "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; "
+                + "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+        ),
+        ("Cache-Control", "no-store"), ("Referrer-Policy", "no-referrer"), ("X-Content-Type-Options", "nosniff"),
+        ("Cross-Origin-Resource-Policy", "same-origin"), ("Cross-Origin-Opener-Policy", "same-origin"),
+    ]
 
     private let source: UISource
     /// The start of every valid request target.
@@ -48,7 +51,7 @@ final class UIResponder: HTTPResponder {
         func reject(_ status: HTTPStatus, _ message: String) {
             exchange.respond(status, .text, body: ByteBuffer(string: message))
         }
-        exchange.setCommonFields(ByteBuffer(string: Self.securityFields))
+        exchange.setCommonFields(Self.securityFields)
         let target = Array(request.target.utf8)
         guard policy.disallowedHost(in: request) == nil, hasToken(target) else {
             return reject(.forbidden, "forbidden; open the address that etcliteutl ui printed")
@@ -56,9 +59,8 @@ final class UIResponder: HTTPResponder {
         guard request.verb == .get || request.verb == .head else { return reject(.methodNotAllowed, "this view is read-only") }
         let query = UIQuery(target.dropFirst(root.count))
         if let file = Self.files[query.path] {
-            return exchange.respond(.ok, nil, body: ByteBuffer(bytes: file.bytes)) {
-                $0.writeString("Content-Type: \(file.type); charset=utf-8\r\n")
-            }
+            let fields = [("Content-Type", "\(file.type); charset=utf-8")]
+            return exchange.respond(.ok, nil, body: ByteBuffer(bytes: file.bytes), fields: fields)
         }
         do {
             guard let result = try result(of: query) else { return reject(.notFound, "not found") }

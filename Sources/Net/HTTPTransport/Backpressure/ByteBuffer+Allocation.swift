@@ -12,10 +12,4 @@ extension ByteBuffer {
 
     /// Whether the readable bytes keep a much larger buffer allocated.
     package var isMostlyUnused: Bool { storageCapacity > 2 * readableBytes + 4096 }
-
-    /// Like `readSlice`, but copies bytes that would keep a much larger buffer allocated. A request is charged only for its own size.
-    mutating func readKeptSlice(length: Int) -> ByteBuffer? {
-        guard let slice = readSlice(length: length) else { return nil }
-        return slice.isMostlyUnused ? ByteBuffer(bytes: slice.readableBytesView) : slice
-    }
 }

@@ -9,7 +9,7 @@ import NIOCore
 /// Confined to the event loop.
 final class FairScheduler {
     private let loop: any EventLoop
-    private let waiting = WorkQueue<HTTPConnection>()
+    private let waiting = WorkQueue<HTTP1Connection>()
     private var isScheduled = false
 
     /// The time one connection may run before it yields.
@@ -21,7 +21,7 @@ final class FairScheduler {
     init(loop: any EventLoop) { self.loop = loop }
 
     /// Queues a connection. It must not be added again before it has been resumed.
-    func add(_ connection: HTTPConnection) {
+    func add(_ connection: HTTP1Connection) {
         waiting.append(connection)
         scheduleRun()
     }

@@ -31,6 +31,9 @@ struct PendingWrites {
     /// True when everything is known to be sent.
     var isEmpty: Bool { writes.isEmpty }
 
+    /// An upper bound on the unsent bytes that needs no `update`.
+    var maxUnsentBytes: Int { writtenBytes - sentBytes }
+
     /// The memory that only this connection holds. Writes since the last `update` count only if there is a known backlog.
     var allocatedBytes: Int { unsentBytes == 0 ? 0 : unsharedBytes }
 

@@ -52,9 +52,6 @@ package struct HTTPServerLimits: Sendable {
     package static let maxKernelUnsentBytes = 128 << 10
     /// A request in service up to this size is part of the fixed cost of a connection, which `maxConnections` bounds.
     static let maxUnchargedRequestBytes = 8 << 10
-    /// Size limits of a chunk-size line with its extensions, and of all trailers. Extensions and trailers are discarded.
-    static let maxChunkLineBytes = 256
-    static let maxTrailerBytes = 8 << 10
     /// Time during which the rest of a rejected request is read and discarded. Closing with unread input would send a TCP reset,
     /// which can destroy the response.
     static let lingerSeconds = 5

@@ -42,16 +42,13 @@ package final class Listener {
     let responder: any HTTPResponder
     /// Whole seconds since the listener was created, as of the last tick. The current second is partly over, so a timeout expires
     /// only when this value exceeds its start plus its length. No client gets less time than the limit.
-    private(set) var second = 0
-    private(set) var isDraining = false
-    private(set) var dateLine: [UInt8] = []
-    let endOfStream = ByteBuffer(string: "0\r\n\r\n")
-    var scratch: ByteBuffer
+    package private(set) var second = 0
+    package private(set) var isDraining = false
+    /// The value of the `Date` field, as of the last tick.
+    private(set) var date = ""
 
     private var start = NIODeadline.now()
-    private var connections = ConnectionList<HTTPConnection>()
-    /// Requests that arrived on HTTP/2 streams.
-    private var streams = ConnectionList<HTTPConnection>()
+    private var connections = ConnectionList<HTTP1Connection>()
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
     private var handshakes = TLSHandshakeTracker<TLSNegotiator>()
@@ -62,13 +59,9 @@ package final class Listener {
     let scheduler: FairScheduler
     private var channels: [any Channel] = []
     private var timer: RepeatedTask?
-    /// Streams with a pending chunk, which is sent at the end of the event-loop tick.
-    private var pendingSenders: [HTTPConnection] = []
     private var lastLimitReportSecond: Int?
 
     private static let limitReportIntervalSeconds = 600
-    /// A larger scratch buffer is released instead of reused.
-    private static let maxScratchBytes = 64 << 10
 
     /// - Parameter budget: The budget shared with the other listeners of the process; nil creates a new one.
     package init(responder: any HTTPResponder, limits: HTTPServerLimits, loop: any EventLoop, budget: MemoryBudget? = nil) {
@@ -77,7 +70,6 @@ package final class Listener {
         self.loop = loop
         scheduler = FairScheduler(loop: loop)
         self.budget = budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes)
-        scratch = ByteBufferAllocator().buffer(capacity: 2048)
     }
 
     /// Takes the connections that `group` assigns to this loop. Each of its loops needs a listener before one of them binds.
@@ -139,38 +131,14 @@ package final class Listener {
 
     func addHTTP(to channel: any Channel, tlsSession: TLSSessionInfo?, at position: Position) throws {
         let memory = ConnectionMemory(budget, of: channel, commonName: tlsSession?.commonName ?? [])
-        let connection = HTTPConnection(listener: self, account: MemoryAccount(memory))
-        if let tlsSession {
-            let writer = TLSWriteBuffer()
-            try channel.pipeline.syncOperations.addHandler(writer, position: position)
-            connection.attachTLS(tlsSession, writer)
-            try channel.pipeline.syncOperations.addHandler(connection, position: .after(writer))
-        } else {
-            try channel.pipeline.syncOperations.addHandler(connection, position: position)
-        }
+        let writeBuffer = tlsSession == nil ? nil : TLSWriteBuffer()
+        let connection = HTTP1Connection(
+            listener: self, account: MemoryAccount(memory), tlsSession: tlsSession, tlsWriteBuffer: writeBuffer)
+        let pipeline = channel.pipeline.syncOperations
+        if let writeBuffer { try pipeline.addHandler(writeBuffer, position: position) }
+        try pipeline.addHandler(connection, position: writeBuffer.map { .after($0) } ?? position)
+        try pipeline.addHandler(connection.decoder, position: .after(connection))
         connections.add(connection)
-    }
-
-    /// Serves the one request that `channel` carries for a stream of an HTTP/2 connection, in the syntax of HTTP/1.1.
-    ///
-    /// The response body is never chunked. Closing the channel's output completes the response; closing the channel aborts it.
-    ///
-    /// - Parameters:
-    ///   - channel: The stream.
-    ///   - socket: The stream's connection.
-    ///   - account: The stream's memory.
-    ///   - mustYield: The request waits for the `FairScheduler`, because it arrived in a burst.
-    /// - Throws: If the listener is draining.
-    package func adoptStream(
-        _ channel: any Channel, of socket: AcceptedSocket, account: MemoryAccount, mustYield: Bool
-    ) throws {
-        guard !isDraining else { throw ChannelError.operationUnsupported }
-        let connection = HTTPConnection(listener: self, account: account, carrier: socket)
-        try channel.pipeline.syncOperations.addHandler(connection)
-        streams.add(connection)
-        guard mustYield else { return }
-        connection.isAwaitingTimeSlice = true
-        scheduler.add(connection)
     }
 
     /// Counts a rejected TLS connection and reports it, subject to the rate limit.
@@ -183,26 +151,7 @@ package final class Listener {
 
     func remove(_ handler: ProtocolSniffer) { sniffedConnections.remove(handler) }
 
-    func remove(_ connection: HTTPConnection) {
-        if connection.isHTTP2 { streams.remove(connection) } else { connections.remove(connection) }
-    }
-
-    /// Sends the connection's pending chunk at the end of the event-loop tick, in one batch with those of other connections.
-    func sendSoon(_ connection: HTTPConnection) {
-        pendingSenders.append(connection)
-        if pendingSenders.count == 1 { loop.assumeIsolated().execute(sendPendingChunks) }
-    }
-
-    private func sendPendingChunks() {
-        var senders: [HTTPConnection] = []
-        var chunks: [FanOutSender.SocketWrite] = []
-        for connection in exchange(&pendingSenders, with: []) {
-            guard let chunk = connection.takePendingChunk() else { continue }
-            senders.append(connection)
-            chunks.append(chunk)
-        }
-        for (index, sent) in FanOutSender.send(chunks).enumerated() { senders[index].handleDirectSend(chunks[index], sent: sent) }
-    }
+    func remove(_ connection: HTTP1Connection) { connections.remove(connection) }
 
     /// Stops accepting, closes idle connections now and busy ones after their response.
     package func drain() {
@@ -227,16 +176,8 @@ package final class Listener {
     package func close() {
         drain()
         timer.take()?.cancel()
-        for connection in connections.all + streams.all { connection.close() }
+        for connection in connections.all { connection.close() }
         for connection in sniffedConnections.all { connection.close() }
-    }
-
-    /// Returns the empty scratch buffer. The caller must store it back in `scratch`.
-    func takeScratch() -> ByteBuffer {
-        var buffer = exchange(&scratch, with: ByteBuffer())
-        if buffer.capacity > Self.maxScratchBytes { return ByteBufferAllocator().buffer(capacity: 2048) }
-        buffer.clear(minimumCapacity: 1024)
-        return buffer
     }
 
     private func startTimer() {
@@ -254,7 +195,7 @@ package final class Listener {
         second = Int((NIODeadline.now() - start).nanoseconds / 1_000_000_000)
         refreshDate()
         // Closing a connection removes it from its list at once; the loops iterate over copies.
-        for connection in connections.all + streams.all { connection.checkDeadline() }
+        for connection in connections.all { connection.checkDeadline() }
         for connection in sniffedConnections.all { connection.checkDeadline() }
         for negotiator in handshakes.inProgress.all { negotiator.checkDeadline() }
         if handshakePermits.hasWaiters { TLSNegotiator.replaceStalled(among: handshakes.inProgress.all) }
@@ -280,7 +221,7 @@ package final class Listener {
         case let sniffer as ProtocolSniffer:
             remove(sniffer)
             sniffer.close()
-        case let connection as HTTPConnection:
+        case let connection as HTTP1Connection:
             remove(connection)
             connection.closeImmediately()
         default: return false
@@ -297,6 +238,6 @@ package final class Listener {
     private func refreshDate() {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)
-        dateLine = Array("Date: \(CivilTime(unixSeconds: Int64(time.tv_sec)).httpDate)\r\n".utf8)
+        date = CivilTime(unixSeconds: Int64(time.tv_sec)).httpDate
     }
 }

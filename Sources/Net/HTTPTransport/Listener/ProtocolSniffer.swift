@@ -95,7 +95,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case .some(.inputClosed) = event as? ChannelEvent {
             switch phase {
-            // EOF inside the preface. This is no valid HTTP request either, but `HTTPConnection` handles the close.
+            // EOF inside the preface. This is no valid HTTP request either, but `HTTP1Connection` handles the close.
             case .waiting: return switchToHTTP(context, event)
             case .secondaryProtocol: return context.close(promise: nil)
             case .handedOver: break

@@ -6,18 +6,17 @@ package enum HTTPResponses {
     static let notFoundBody = ByteBuffer(string: "404 page not found\n")
     static let methodBody = ByteBuffer(string: "Method Not Allowed\n")
     static let badRequestBody = ByteBuffer(string: "400 Bad Request")
+    /// The field that keeps a browser from guessing another content type.
+    package static let noSniff: HTTPFieldList = [("X-Content-Type-Options", "nosniff")]
 
     package static func notFound(_ exchange: HTTPExchange) {
-        exchange.respond(.notFound, .text, body: notFoundBody, fields: addNoSniff)
+        exchange.respond(.notFound, .text, body: notFoundBody, fields: noSniff)
     }
 
     /// - Parameter allowed: Nil where etcd sends no `Allow` header.
-    package static func methodNotAllowed(_ exchange: HTTPExchange, allowed: StaticString?, clusterID: [UInt8]? = nil) {
-        exchange.respond(.methodNotAllowed, .text, body: methodBody) { fields in
-            if let allowed { fields.writeString("Allow: \(allowed)\r\n") }
-            if let clusterID { fields.writeBytes(clusterID) }
-            addNoSniff(&fields)
-        }
+    package static func methodNotAllowed(_ exchange: HTTPExchange, allowed: StaticString?, clusterID: HTTPFieldList = []) {
+        let allow: HTTPFieldList = allowed.map { [("Allow", "\($0)")] } ?? []
+        exchange.respond(.methodNotAllowed, .text, body: methodBody, fields: allow + clusterID + noSniff)
     }
 
     package static func badRequest(_ exchange: HTTPExchange) {
@@ -41,12 +40,9 @@ package enum HTTPResponses {
             }
             body.writeStaticString("\">Moved Permanently</a>.\n\n")
         }
-        exchange.respond(.movedPermanently, verb == .get || verb == .head ? .html : nil, body: body) { fields in
-            // No header injection: the path is escaped, and a request target contains no spaces or control characters.
-            fields.writeStaticString("Location: ")
-            fields.writeBytes(location)
-            fields.writeStaticString("\r\n")
-        }
+        // No header injection: the path is escaped, and a request target contains no spaces or control characters.
+        let fields = [("Location", String(decoding: location, as: UTF8.self))]
+        exchange.respond(.movedPermanently, verb == .get || verb == .head ? .html : nil, body: body, fields: fields)
     }
 
     /// Rejects a `Host` that is not on the whitelist, which may indicate a DNS rebinding attack.
@@ -60,7 +56,7 @@ package enum HTTPResponses {
         body.writeBytes(host.filter { $0 > 0x20 && $0 < 0x7f && $0 != UInt8(ascii: "\"") })
         body.writeStaticString("\"\n\nThis requirement has been added to help prevent \"DNS Rebinding\" attacks ")
         body.writeStaticString("(CVE-2018-5702).\n\n")
-        exchange.respond(.misdirectedRequest, .text, body: body, fields: addNoSniff)
+        exchange.respond(.misdirectedRequest, .text, body: body, fields: noSniff)
     }
 
     /// As in etcd, this response has no cluster ID header.
@@ -68,19 +64,13 @@ package enum HTTPResponses {
         message(exchange, .unauthorized, "Insufficient credentials")
     }
 
-    package static func addNoSniff(_ fields: inout ByteBuffer) {
-        fields.writeStaticString("X-Content-Type-Options: nosniff\r\n")
-    }
-
-    package static func json(_ exchange: HTTPExchange, _ status: HTTPStatus, _ body: ByteBuffer, clusterID: [UInt8]? = nil) {
-        exchange.respond(status, .json, body: body) { fields in
-            if let clusterID { fields.writeBytes(clusterID) }
-        }
+    package static func json(_ exchange: HTTPExchange, _ status: HTTPStatus, _ body: ByteBuffer, clusterID: HTTPFieldList = []) {
+        exchange.respond(status, .json, body: body, fields: clusterID)
     }
 
     /// Sends `{"message":"..."}` without a newline, the error format of `/v2/members` and other endpoints.
     package static func message(
-        _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: [UInt8], clusterID: [UInt8]? = nil
+        _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: [UInt8], clusterID: HTTPFieldList = []
     ) {
         var body = ByteBuffer()
         body.writeJSONString(text, after: "{\"message\":")
@@ -89,7 +79,7 @@ package enum HTTPResponses {
     }
 
     package static func message(
-        _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: String, clusterID: [UInt8]? = nil
+        _ exchange: HTTPExchange, _ status: HTTPStatus, _ text: String, clusterID: HTTPFieldList = []
     ) {
         message(exchange, status, Array(text.utf8), clusterID: clusterID)
     }

@@ -22,10 +22,9 @@ struct BackupEndpoint {
                     return HTTPResponses.insufficientCredentials(exchange)
                 }
                 copy.source.logDownload(by: client, through: "/etclite/backup")
-                exchange.startStream(.ok, .octetStream, contentLength: copy.source.size) { fields in
-                    fields.writeString("X-Etclite-State-Hash: \(copy.stateHash)\r\n")
-                    if copy.mayBeStale { fields.writeString("X-Etclite-May-Be-Stale: true\r\n") }
-                }
+                var fields = [("X-Etclite-State-Hash", copy.stateHash)]
+                if copy.mayBeStale { fields.append(("X-Etclite-May-Be-Stale", "true")) }
+                exchange.startStream(.ok, .octetStream, contentLength: copy.source.size, fields: fields)
                 FileTransfer(copy.source, on: exchange, hasWaiter: copy.hasWaiter, done: copy.done).start()
             }
         }

@@ -112,6 +112,6 @@ final class HealthProbe {
         var body = ByteBuffer(string: #"{"health":"false""#)
         if hasReasons { body.writeJSONString(reason, after: #","reason":"#) }
         body.writeStaticString("}\n")
-        exchange.respond(.serviceUnavailable, .text, body: body, fields: HTTPResponses.addNoSniff)
+        exchange.respond(.serviceUnavailable, .text, body: body, fields: HTTPResponses.noSniff)
     }
 }

@@ -82,7 +82,7 @@ final class ReadinessHandler {
         }
         let allPassed = results.allSatisfy { $0.problem == nil }
         let body = ByteBuffer(string: allPassed ? (isVerbose ? lines : "") + "ok\n" : lines + "\n")
-        exchange.respond(allPassed ? .ok : .serviceUnavailable, .text, body: body, fields: HTTPResponses.addNoSniff)
+        exchange.respond(allPassed ? .ok : .serviceUnavailable, .text, body: body, fields: HTTPResponses.noSniff)
     }
 
     /// Writes the outcomes of the checks that have run, as etcd does.

@@ -89,6 +89,6 @@ package final class PeerHandler: HTTPResponder {
             body.writeStaticString("}")
         }
         body.writeStaticString("\n")
-        HTTPResponses.json(exchange, .ok, body, clusterID: clusterID.line(info.clusterID))
+        HTTPResponses.json(exchange, .ok, body, clusterID: clusterID.fields(for: info.clusterID))
     }
 }

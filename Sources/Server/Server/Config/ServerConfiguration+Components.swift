@@ -125,7 +125,10 @@ extension ServerConfiguration {
     var grpcLimits: GRPCLimits {
         func seconds(_ name: String) -> Int { Int((Double(settings.duration(name)) / 1e9).rounded(.up)) }
         var limits = GRPCLimits()
-        if maxConcurrentStreams > 0 { limits.maxCalls = min(limits.maxCalls, maxConcurrentStreams) }
+        if (1..<limits.maxCalls).contains(maxConcurrentStreams) {
+            limits.maxCalls = maxConcurrentStreams
+            limits.announcedMaxCalls = maxConcurrentStreams
+        }
         limits.maxMessageBytes = clientAPI.v3.maxMessageBytes
         limits.minPingNanoseconds = settings.duration("grpc-keepalive-min-time")
         limits.keepAliveSeconds = seconds("grpc-keepalive-interval")

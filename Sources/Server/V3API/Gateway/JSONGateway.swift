@@ -23,7 +23,7 @@ package final class JSONGateway {
     /// - Parameter path: The rest of the path after `/v3/`.
     package func respond(to request: HTTPRequest, path: ArraySlice<UInt8>, on exchange: HTTPExchange) {
         guard let method = services.paths[String(escapingNonASCII: path)] else {
-            return exchange.respond(.notFound, .text, body: Self.notFoundBody, fields: HTTPResponses.addNoSniff)
+            return exchange.respond(.notFound, .text, body: Self.notFoundBody, fields: HTTPResponses.noSniff)
         }
         guard request.verb == .post else {
             if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
@@ -205,7 +205,7 @@ package final class JSONGateway {
         let input = begin(stream, open, decoder)
         session.onMessage = { [weak input] in input?.add(text: $0) }
         session.onClose = { [weak stream] in stream?.abort(nil, caller) }
-        exchange.switchProtocols(fields: socket.writeFields, handlers: session.makeHandlers())
+        exchange.switchProtocols(fields: socket.responseFields, handlers: session.makeHandlers())
     }
 }
 
@@ -226,10 +226,12 @@ struct WebSocketUpgrade {
 
     var token: [UInt8]? { protocols.count == 2 && protocols[0] == "Bearer" ? Array("Bearer \(protocols[1])".utf8) : nil }
 
-    func writeFields(_ fields: inout ByteBuffer) {
+    var responseFields: HTTPFieldList {
         let accept = Insecure.SHA1.hash(data: Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
-        fields.writeString(
-            "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: \(Data(accept).base64EncodedString())\r\n")
-        if protocols.first == "Bearer" { fields.writeStaticString("Sec-WebSocket-Protocol: Bearer\r\n") }
+        var fields = [
+            ("Upgrade", "websocket"), ("Connection", "Upgrade"), ("Sec-WebSocket-Accept", Data(accept).base64EncodedString()),
+        ]
+        if protocols.first == "Bearer" { fields.append(("Sec-WebSocket-Protocol", "Bearer")) }
+        return fields
     }
 }

@@ -1,0 +1,71 @@
+import DequeModule
+import HTTPTransport
+import NIOCore
+
+/// The bytes of one stream that wait for flow control or for the socket, and what follows them.
+///
+/// Small pieces are copied into shared chunks, because a separate buffer would cost a tiny message many times its size.
+final class SendQueue {
+    /// The way in which the stream ends after its last byte.
+    enum Ending {
+        /// With the flag of the last DATA frame.
+        case data
+        /// With a HEADERS frame: the trailers, or the only head of a response without a body.
+        case headers(HTTPFieldList)
+    }
+
+    /// Nil while more bytes may follow.
+    var ending: Ending?
+    private(set) var unsentBytes = 0
+    /// Each buffer counts in full until its last byte is sent.
+    private(set) var allocatedBytes = 0
+    private var buffers = Deque<(bytes: ByteBuffer, allocated: Int, hold: OutputPiece.Hold?)>()
+
+    static let maxChunkBytes = 4 << 10
+
+    func append(_ piece: OutputPiece) {
+        let count = piece.bytes.readableBytes
+        if count == 0 { return }
+        unsentBytes += count
+        if piece.hold != nil { return buffers.append((piece.bytes, 0, piece.hold)) }
+        let last = buffers.count - 1
+        guard last >= 0, buffers[last].hold == nil, buffers[last].bytes.writerIndex + count <= Self.maxChunkBytes else {
+            buffers.append((piece.bytes, piece.bytes.allocatedBytes, nil))
+            allocatedBytes += piece.bytes.allocatedBytes
+            return
+        }
+        buffers[last].bytes.writeImmutableBuffer(piece.bytes)
+        let allocated = buffers[last].bytes.allocatedBytes
+        allocatedBytes += allocated - buffers[last].allocated
+        buffers[last].allocated = allocated
+    }
+
+    /// Moves the first `count` bytes to `output`.
+    func move(_ count: Int, to output: inout ByteBuffer) {
+        precondition(count <= unsentBytes, "http2: a frame takes only queued bytes")
+        unsentBytes -= count
+        var rest = count
+        while rest > 0 {
+            let length = min(rest, buffers[0].bytes.readableBytes)
+            if let chunk = buffers[0].bytes.readSlice(length: length) { output.writeImmutableBuffer(chunk) }
+            rest -= length
+            if buffers[0].bytes.readableBytes == 0 { allocatedBytes -= buffers.removeFirst().allocated }
+        }
+    }
+
+    func removeAll() {
+        buffers = []
+        unsentBytes = 0
+        allocatedBytes = 0
+    }
+}
+
+extension ByteBuffer {
+    /// The size of the prefix of a gRPC message: a flag for compression, and the length.
+    static let messagePrefixBytes = 5
+
+    /// Writes the prefix of a gRPC message that is not compressed.
+    mutating func writeMessagePrefix(_ length: Int) {
+        writeMultipleIntegers(0 as UInt8, UInt32(truncatingIfNeeded: length))
+    }
+}
