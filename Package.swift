@@ -160,7 +160,7 @@ let targets: [Target] = [
         "Server/APICommon",
         [
             "Auth", "Background", "Bcrypt", "Codec", "Histogram", "GoCompat", "HTTPTransport", "History", "InspectProto", "MVCC",
-            "ReplicaCore", "ReplicaRuntime", jwt, logging,
+            "ReplicaCore", "ReplicaRuntime", jwt, logging, protobuf,
         ] + nio + crypto),
     module(
         "Server/V2API",

@@ -9,8 +9,7 @@ import TestDoubles
 extension FuzzTarget {
     /// Input: a `TxnRequest`, which can contain every request of the KV service.
     ///
-    /// An accepted request must survive the entry codec, and is applied. The hand-written decoder must also agree with the
-    /// generated one on the canonical encoding. Other encodings may differ: ours does not merge a field that is repeated.
+    /// An accepted request must mean what the generated message says, must survive the entry codec, and is applied.
     static let transaction = FuzzTarget(name: "txn") {
         try ExampleCall.all.prefix(4).enumerated().map { index, call in
             let field = ["request_range", "request_put", "request_delete_range", "request_txn"][index]
@@ -18,15 +17,9 @@ extension FuzzTarget {
             return try Etcdserverpb_TxnRequest(jsonString: json).serializedBytes()
         }
     } run: { input in
-        var options = BinaryDecodingOptions()
-        options.discardUnknownFields = true
-        if let generated = try? Etcdserverpb_TxnRequest(serializedBytes: input, options: options) {
-            let canonical: [UInt8] = try generated.serializedBytes()
-            if let txn = Txn(protobuf: ByteBuffer(bytes: canonical)) {
-                precondition(matches(txn, generated), "\(generated) was decoded as \(txn)")
-            }
-        }
         guard let txn = Txn(protobuf: ByteBuffer(bytes: input)) else { return false }
+        let generated = try Etcdserverpb_TxnRequest(serializedBytes: input)
+        precondition(matches(txn, generated), "\(generated) was decoded as \(txn)")
         let payload = MVCCCodec.encode(.operation(.txn(txn)), time: 0, client: [], request: 0)
         precondition(MVCCCodec.decode(payload) == .operation(.txn(txn)), "the entry does not decode to \(txn)")
         var store = MVCCStore(table: MemoryMVCCTable())

@@ -236,9 +236,8 @@ final class EtcdSource: Sendable {
     /// An empty key or event takes two bytes on the wire, and about a hundred once it is decoded.
     private static func requireFields(in message: [UInt8], atMost limit: Int) throws {
         guard message.count > 2 * limit else { return }
-        var reader = ProtobufReader(ByteBuffer(bytes: message))
-        for _ in 0...limit where try reader.next() == nil { return }
-        throw GRPCClient.Failure.invalidResponse
+        let fields = try FieldCount(decoding: ByteBuffer(bytes: message))
+        if fields.count > limit { throw GRPCClient.Failure.invalidResponse }
     }
 }
 

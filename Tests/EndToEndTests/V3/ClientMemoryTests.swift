@@ -36,7 +36,7 @@ struct ClientMemoryTests {
         #expect(try server.child.bytes(of: .peak) - before < 128 << 20)
     }
 
-    @Test func nestingAllowsMoreDeletesOfKeysButNotOfRanges() throws {
+    @Test func nestingAllowsMoreDeletesThanOneList() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         defer { server.kill() }
@@ -46,8 +46,7 @@ struct ClientMemoryTests {
             let inner = stride(from: 0, to: count, by: 64).map { ["request_txn": ["success": Array(deletes[$0...].prefix(64))]] }
             return try V3JSONClient(port: server.port).call("kv/txn", ["success": inner]) != nil
         }
-        #expect(try isAccepted(deletes: 256, ofRanges: true))
-        #expect(try !isAccepted(deletes: 257, ofRanges: true))
+        #expect(try isAccepted(deletes: 257, ofRanges: true))
         #expect(try isAccepted(deletes: 257, ofRanges: false))
     }
 

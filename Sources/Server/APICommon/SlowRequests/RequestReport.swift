@@ -1,6 +1,7 @@
 import Auth
 import MVCC
 import NIOCore
+import SwiftProtobuf
 
 /// A request that has its result, and that is slow or may become so while its response is sent. Confined to the replica's event
 /// loop.
@@ -58,23 +59,36 @@ package final class RequestReport {
     }
 
     private func count(_ operation: Operation, into summary: inout Summary) {
-        // Field 2 is `kvs` of a range, `deleted` of a deletion and `succeeded` of a transaction. Field 4 is a range's `count`.
-        var (repetitions, second, fourth): (Int, Int64, Int64) = (0, 0, 0)
-        var reader = ProtobufReader(response ?? ByteBuffer())
-        while let (field, value) = try? reader.next() {
-            if field == 2 { (repetitions, second) = (repetitions + 1, value.signed) }
-            if field == 4 { fourth = value.signed }
-        }
-        (summary.requestCount, summary.responseCount) = (0, 0)
+        let outline = (try? ResponseOutline(decoding: response ?? ByteBuffer())) ?? ResponseOutline()
+        summary.requestCount = 0
+        summary.responseCount = 0
         switch operation {
         case .range:
-            (summary.keysReturned, summary.responseCount) =
-                trace.streamedKeys.map { ($0.sent, $0.total) } ?? (repetitions, Int(fourth))
+            summary.keysReturned = trace.streamedKeys?.sent ?? outline.resultFields
+            summary.responseCount = trace.streamedKeys?.total ?? Int(outline.count)
         case .put: summary.requestCount = 1
-        case .delete: summary.responseCount = Int(second)
+        case .delete: summary.responseCount = Int(outline.result)
         case .txn(let txn):
             summary.isTransaction = true
-            if response != nil { summary.requestCount = second != 0 ? txn.success.count : txn.failure.count }
+            if response != nil { summary.requestCount = outline.result != 0 ? txn.success.count : txn.failure.count }
+        }
+    }
+}
+
+/// The counts in a response of the KV service, which may be too large to decode for a log line.
+private struct ResponseOutline: MessageOutline {
+    /// Field 2 is `deleted` of a deletion and `succeeded` of a transaction. A range repeats it for each of its `kvs`.
+    var result: Int64 = 0
+    var resultFields = 0
+    /// Field 4 of a range.
+    var count: Int64 = 0
+
+    mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+        while let field = try decoder.nextFieldNumber() {
+            if field == 4 { try decoder.decodeSingularInt64Field(value: &count) }
+            guard field == 2 else { continue }
+            resultFields += 1
+            try decoder.decodeSingularInt64Field(value: &result)
         }
     }
 }

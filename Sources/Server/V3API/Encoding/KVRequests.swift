@@ -1,203 +1,168 @@
 import APICommon
 import Algorithms
+import EtcdProto
 import MVCC
 import NIOCore
+import SwiftProtobuf
 
-/// Decodes KV requests from protobuf directly into MVCC operations, validating them in etcd's order.
+/// Converts the requests of the KV service into MVCC operations, validating them in etcd's order.
 enum KVRequests {
     /// Decodes a range request and its `serializable` flag.
     static func range(_ message: ByteBuffer) throws(V3Error) -> (RangeRequest, isSerializable: Bool) {
-        var (key, end): ([UInt8], [UInt8]) = ([], [])
-        var request = RangeRequest(KeyRange([]))
-        var (order, target): (Int64, Int64) = (0, 0)
-        var isSerializable = false
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() {
-            switch field {
-            case 1: key = value.array
-            case 2: end = value.array
-            case 3: request.limit = max(0, value.signed)
-            case 4: request.revision = max(0, value.signed)
-            case 5: order = value.signed
-            case 6: target = value.signed
-            case 7: isSerializable = value.isTrue
-            case 8: request.isKeysOnly = value.isTrue
-            case 9: request.isCountOnly = value.isTrue
-            case 10: request.minModified = value.signed
-            case 11: request.maxModified = value.signed
-            case 12: request.minCreated = value.signed
-            case 13: request.maxCreated = value.signed
-            default: break
-            }
-        }
-        if key.isEmpty { throw .keyEmpty }
-        guard let order = UInt8(exactly: order).flatMap(RangeRequest.Order.init),
-            let target = UInt8(exactly: target).flatMap(RangeRequest.Target.init)
-        else { throw .sortInvalid }
-        request.range = KeyRange(key: key, rangeEnd: end)
-        request.target = target
-        // Ascending key order needs no sorting; any other order does.
-        request.order = target == .key ? (order == .ascending ? .none : order) : (order == .none ? .ascending : order)
-        return (request, isSerializable)
+        let decoded = try Etcdserverpb_RangeRequest(decoding: message)
+        return (try range(decoded), decoded.serializable)
     }
 
     static func put(_ message: ByteBuffer) throws(V3Error) -> PutRequest {
-        var request = PutRequest(key: [], value: [])
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() {
-            switch field {
-            case 1: request.key = value.array
-            case 2: request.value = value.array
-            case 3: request.lease = value.signed
-            case 4: request.wantsPrevious = value.isTrue
-            case 5: request.keepsValue = value.isTrue
-            case 6: request.keepsLease = value.isTrue
-            default: break
-            }
-        }
-        if request.key.isEmpty { throw .keyEmpty }
-        if request.keepsValue, !request.value.isEmpty { throw .valueProvided }
-        if request.keepsLease, request.lease != 0 { throw .leaseProvided }
-        return request
+        try put(Etcdserverpb_PutRequest(decoding: message))
     }
 
     static func delete(_ message: ByteBuffer) throws(V3Error) -> DeleteRequest {
-        var (key, end): ([UInt8], [UInt8]) = ([], [])
-        var wantsPrevious = false
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() {
-            switch field {
-            case 1: key = value.array
-            case 2: end = value.array
-            case 3: wantsPrevious = value.isTrue
-            default: break
-            }
-        }
-        if key.isEmpty { throw .keyEmpty }
-        var request = DeleteRequest(KeyRange(key: key, rangeEnd: end))
-        request.wantsPrevious = wantsPrevious
+        try delete(Etcdserverpb_DeleteRangeRequest(decoding: message))
+    }
+
+    fileprivate static func range(_ message: Etcdserverpb_RangeRequest) throws(V3Error) -> RangeRequest {
+        if message.key.isEmpty { throw .keyEmpty }
+        guard let order = UInt8(exactly: message.sortOrder.rawValue).flatMap(RangeRequest.Order.init),
+            let target = UInt8(exactly: message.sortTarget.rawValue).flatMap(RangeRequest.Target.init)
+        else { throw .sortInvalid }
+        var request = RangeRequest(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)))
+        request.limit = max(0, message.limit)
+        request.revision = max(0, message.revision)
+        request.isKeysOnly = message.keysOnly
+        request.isCountOnly = message.countOnly
+        request.minModified = message.minModRevision
+        request.maxModified = message.maxModRevision
+        request.minCreated = message.minCreateRevision
+        request.maxCreated = message.maxCreateRevision
+        request.target = target
+        // Ascending key order needs no sorting; any other order does.
+        request.order = target == .key ? (order == .ascending ? .none : order) : (order == .none ? .ascending : order)
         return request
+    }
+
+    fileprivate static func put(_ message: Etcdserverpb_PutRequest) throws(V3Error) -> PutRequest {
+        if message.key.isEmpty { throw .keyEmpty }
+        if message.ignoreValue, !message.value.isEmpty { throw .valueProvided }
+        if message.ignoreLease, message.lease != 0 { throw .leaseProvided }
+        var request = PutRequest(key: [UInt8](message.key), value: [UInt8](message.value))
+        request.lease = message.lease
+        request.wantsPrevious = message.prevKv
+        request.keepsValue = message.ignoreValue
+        request.keepsLease = message.ignoreLease
+        return request
+    }
+
+    fileprivate static func delete(_ message: Etcdserverpb_DeleteRangeRequest) throws(V3Error) -> DeleteRequest {
+        if message.key.isEmpty { throw .keyEmpty }
+        var request = DeleteRequest(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)))
+        request.wantsPrevious = message.prevKv
+        return request
+    }
+
+    /// The operand of another target than the chosen one is ignored, and that of the chosen one then reads as zero.
+    fileprivate static func compare(_ message: Etcdserverpb_Compare) throws(V3Error) -> Compare {
+        if message.key.isEmpty { throw .keyEmpty }
+        let subject: Compare.Subject
+        switch message.target {
+        case .version: subject = .version(message.version)
+        case .create: subject = .created(message.createRevision)
+        case .mod: subject = .modified(message.modRevision)
+        case .value: subject = .value([UInt8](message.value))
+        case .lease: subject = .lease(message.lease)
+        case .UNRECOGNIZED: throw .malformed
+        }
+        guard let relation = UInt8(exactly: message.result.rawValue).flatMap(Compare.Relation.init) else { throw .malformed }
+        return Compare(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)), relation, subject)
     }
 }
 
 /// A decoded and validated transaction, with the properties needed before it is executed.
 struct TxnRequest {
-    private(set) var txn: Txn
-    /// Whether the transaction has ranges and all of them are serializable.
-    private(set) var isSerializable: Bool
-    private(set) var writes: Bool
+    private(set) var txn = Txn()
+    private(set) var writes = false
     /// Whether it contains a put, which is rejected when the store is out of space.
-    private(set) var puts: Bool
-    private(set) var keepsValues: Bool
-    /// The approximate memory of its operations, without their keys and values.
-    let overheadBytes: Int
+    private(set) var puts = false
+    private(set) var keepsValues = false
+    /// The compares and operations on all levels.
+    private var elementCount = 0
+    private var rangeCount = 0
+    private var serializableCount = 0
 
     /// The nesting limit for transactions.
     private static let maxDepth = 32
 
+    /// Whether the transaction has ranges and all of them are serializable.
+    var isSerializable: Bool { rangeCount > 0 && rangeCount == serializableCount }
+    /// The approximate memory of its operations, without their keys and values.
+    var overheadBytes: Int { 256 * elementCount }
+
     init(_ message: ByteBuffer, settings: V3Settings) throws(V3Error) {
-        var summary = Summary(operationsLeft: settings.maxTotalTxnOps)
-        txn = try Self.read(message, maxTxnOps: settings.maxTxnOps, depth: 0, &summary)
-        // A small range is deleted in memory, so nesting must not allow more of them than two plain branches can have.
-        guard (summary.rangeDeletes + 1) / 2 <= settings.maxTxnOps else { throw .tooManyOperations }
+        // An element takes at least two bytes.
+        if message.readableBytes / 2 > settings.maxTotalTxnOps {
+            guard try TxnOutline(decoding: message).elementCount <= settings.maxTotalTxnOps else { throw .tooManyOperations }
+        }
+        txn = try convert(Etcdserverpb_TxnRequest(decoding: message), maxTxnOps: settings.maxTxnOps, depth: 0)
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
-        (writes, puts, keepsValues) = (summary.writes, summary.puts, summary.keepsValues)
-        overheadBytes = 256 * (settings.maxTotalTxnOps - summary.operationsLeft)
-        isSerializable = summary.ranges > 0 && summary.ranges == summary.serializable
     }
 
-    private struct Summary {
-        var operationsLeft: Int
-        var ranges = 0
-        var rangeDeletes = 0
-        var serializable = 0
-        var writes = false
-        var puts = false
-        var keepsValues = false
-    }
-
-    private static func read(_ message: ByteBuffer, maxTxnOps: Int, depth: Int, _ summary: inout Summary) throws(V3Error) -> Txn {
-        var (compares, success, failure): ([ByteBuffer], [ByteBuffer], [ByteBuffer]) = ([], [], [])
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() {
-            switch field {
-            case 1: compares.append(value.message)
-            case 2: success.append(value.message)
-            case 3: failure.append(value.message)
-            default: break
-            }
-            if compares.count + success.count + failure.count > summary.operationsLeft { throw .tooManyOperations }
-        }
-        let longest = max(compares.count, success.count, failure.count)
-        summary.operationsLeft -= compares.count + success.count + failure.count
-        guard longest <= maxTxnOps, depth < maxDepth else { throw .tooManyOperations }
+    private mutating func convert(_ message: Etcdserverpb_TxnRequest, maxTxnOps: Int, depth: Int) throws(V3Error) -> Txn {
+        let longest = max(message.compare.count, message.success.count, message.failure.count)
+        guard longest <= maxTxnOps, depth < Self.maxDepth else { throw .tooManyOperations }
+        elementCount += message.compare.count + message.success.count + message.failure.count
         var txn = Txn()
-        for compare in compares { txn.compares.append(try Self.compare(compare)) }
+        for compare in message.compare { txn.compares.append(try KVRequests.compare(compare)) }
         // As in etcd, nested transactions get what remains of the limit.
         let rest = maxTxnOps - longest
-        for operation in success { txn.success.append(try Self.operation(operation, maxTxnOps: rest, depth: depth, &summary)) }
-        for operation in failure { txn.failure.append(try Self.operation(operation, maxTxnOps: rest, depth: depth, &summary)) }
+        for operation in message.success { txn.success.append(try convert(operation, maxTxnOps: rest, depth: depth)) }
+        for operation in message.failure { txn.failure.append(try convert(operation, maxTxnOps: rest, depth: depth)) }
         return txn
     }
 
-    private static func operation(_ message: ByteBuffer, maxTxnOps: Int, depth: Int, _ summary: inout Summary) throws(V3Error)
-        -> Operation
-    {
-        var chosen: (field: UInt64, message: ByteBuffer)?
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() { if 1...4 ~= field { chosen = (field, value.message) } }
-        switch chosen {
-        case (1, let message)?:
-            let (request, isSerializable) = try KVRequests.range(message)
-            summary.ranges += 1
-            if isSerializable { summary.serializable += 1 }
-            return .range(request)
-        case (2, let message)?:
-            (summary.writes, summary.puts) = (true, true)
-            let request = try KVRequests.put(message)
-            if request.keepsValue { summary.keepsValues = true }
-            return .put(request)
-        case (3, let message)?:
-            summary.writes = true
-            let request = try KVRequests.delete(message)
-            if request.range.end != .single { summary.rangeDeletes += 1 }
-            return .delete(request)
-        case (4, let message)?: return .txn(try read(message, maxTxnOps: maxTxnOps, depth: depth + 1, &summary))
-        default: throw .keyNotFound
+    private mutating func convert(_ message: Etcdserverpb_RequestOp, maxTxnOps: Int, depth: Int) throws(V3Error) -> Operation {
+        switch message.request {
+        case .requestRange(let range):
+            rangeCount += 1
+            if range.serializable { serializableCount += 1 }
+            return .range(try KVRequests.range(range))
+        case .requestPut(let put):
+            writes = true
+            puts = true
+            if put.ignoreValue { keepsValues = true }
+            return .put(try KVRequests.put(put))
+        case .requestDeleteRange(let deletion):
+            writes = true
+            return .delete(try KVRequests.delete(deletion))
+        case .requestTxn(let nested):
+            return .txn(try convert(nested, maxTxnOps: maxTxnOps, depth: depth + 1))
+        case nil:
+            throw .keyNotFound
+        }
+    }
+}
+
+/// Counts the compares and operations of a `TxnRequest`, on all levels. The field numbers are those of kv.proto.
+private struct TxnOutline: MessageOutline {
+    /// A `RequestOp`.
+    private struct Element: MessageOutline {
+        var nested: TxnOutline?
+
+        mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+            while let field = try decoder.nextFieldNumber() {
+                if field == 4 { try decoder.decodeSingularMessageField(value: &nested) }
+            }
         }
     }
 
-    private static func compare(_ message: ByteBuffer) throws(V3Error) -> Compare {
-        var (relation, target): (Int64, Int64) = (0, 0)
-        var (key, end): ([UInt8], [UInt8]) = ([], [])
-        var union: (field: UInt64, value: ProtobufReader.Payload)?
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() {
-            switch field {
-            case 1: relation = value.signed
-            case 2: target = value.signed
-            case 3: key = value.array
-            case 4...8: union = (field, value)
-            case 64: end = value.array
-            default: break
-            }
+    var elementCount = 0
+
+    mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+        while let field = try decoder.nextFieldNumber() {
+            var element: Element?
+            if field == 2 || field == 3 { try decoder.decodeSingularMessageField(value: &element) }
+            elementCount += 1 + (element?.nested?.elementCount ?? 0)
         }
-        if key.isEmpty { throw .keyEmpty }
-        // Fields 4 to 8 hold the operands of targets 0 to 4. An operand of another target is ignored.
-        let value = union.flatMap { Int64(exactly: $0.field - 4) == target ? $0.value : nil }
-        let number = value?.signed ?? 0
-        let subject: Compare.Subject
-        switch target {
-        case 0: subject = .version(number)
-        case 1: subject = .created(number)
-        case 2: subject = .modified(number)
-        case 3: subject = .value(value?.array ?? [])
-        case 4: subject = .lease(number)
-        default: throw .malformed
-        }
-        guard let relation = UInt8(exactly: relation).flatMap(Compare.Relation.init) else { throw .malformed }
-        return Compare(KeyRange(key: key, rangeEnd: end), relation, subject)
     }
 }
 
@@ -279,7 +244,7 @@ private struct DeletedRanges {
 extension Txn {
     /// Decodes and validates a `TxnRequest` as the KV service does; nil if the service would reject it.
     ///
-    /// The entry point for fuzzing the hand-written decoders without a connection, which is many times faster.
+    /// The entry point for fuzzing the KV requests without a connection, which is many times faster.
     package init?(protobuf message: ByteBuffer) {
         guard let request = try? TxnRequest(message, settings: V3Settings()) else { return nil }
         self = request.txn

@@ -1,4 +1,5 @@
 import APICommon
+import EtcdProto
 import HTTPTransport
 import MVCC
 import NIOCore
@@ -124,8 +125,9 @@ final class KVService {
     }
 
     func compact(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
-        let revision = try message.integerField(1)
-        let isPhysical = try message.integerField(2) != 0
+        let request = try Etcdserverpb_CompactionRequest(decoding: message)
+        let revision = request.revision
+        let isPhysical = request.physical
         // A revision below 1 is reported as compacted.
         if revision <= 0 { throw .compacted }
         try context.checkAlarms(adds: nil)

@@ -21,8 +21,9 @@ final class LeaseService {
     init(_ context: ServiceContext) { self.context = context }
 
     func grant(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
-        let seconds = try message.integerField(1)
-        let id = try message.integerField(2)
+        let request = try Etcdserverpb_LeaseGrantRequest(decoding: message)
+        let seconds = request.ttl
+        let id = request.id
         try context.checkAlarms(adds: 0)
         if seconds > Self.maxTTL { throw .leaseTooLong }
         let granted = max(seconds, context.minLeaseTTL)
@@ -178,7 +179,7 @@ final class KeepAliveCall: RequestStream {
     func receive(_ message: ByteBuffer) {
         if hasEnded { return }
         do throws(V3Error) {
-            let lease = try message.integerField(1)
+            let lease = try Etcdserverpb_LeaseKeepAliveRequest(decoding: message).id
             // An older Patroni does not log in again when a renewal is denied.
             let isOpenToAll = context.authorizer.policy.isLegacy && context.authorizer.backend.isV3AuthEnabled
             // A stream cannot be given a new token, and its leases would expire if it ended with its token.

@@ -1,5 +1,6 @@
 import APICommon
 import DequeModule
+import EtcdProto
 import HTTPTransport
 import MVCC
 import NIOCore
@@ -76,18 +77,14 @@ final class WatchCall: RequestStream, GuardedCall {
                 stream = context.kv.openWatches(self)
                 context.authorizer.watchGuard.add(self)
             }
-            // As with any `oneof`, the last field wins.
-            var chosen: (field: UInt64, message: ByteBuffer)?
-            var reader = ProtobufReader(message)
-            while let (field, value) = try reader.next() { chosen = (field, value.message) }
-            switch chosen {
-            case (1, let request)?:
-                if try !create(request, isRetry: isRetry) { retryAfterCatchUp(at: message) }
-            case (2, let request)?: try cancel(request)
-            case (3, _)?:
+            switch try Etcdserverpb_WatchRequest(decoding: message).requestUnion {
+            case .createRequest(let request):
+                if !create(request, isRetry: isRetry) { retryAfterCatchUp(at: message) }
+            case .cancelRequest(let request): cancel(watch: request.watchID)
+            case .progressRequest:
                 pendingProgressResponses = min(pendingProgressResponses + 1, 2)
                 if pendingProgressResponses == 1, let stream { context.kv.requestProgress(of: stream) }
-            default: break
+            case nil: break
             }
         } catch {
             finish(error)
@@ -111,31 +108,16 @@ final class WatchCall: RequestStream, GuardedCall {
     }
 
     /// - Returns: False if the caller lacks permission according to this member's state, which may be stale.
-    private func create(_ message: ByteBuffer, isRetry: Bool) throws(V3Error) -> Bool {
-        var (key, end): ([UInt8], [UInt8]) = ([], [])
-        var watch = MVCCWatch(id: 0, range: KeyRange([]))
-        var (id, isFragmented): (Int64, Bool) = (0, false)
-        var reader = ProtobufReader(message)
-        while let (field, value) = try reader.next() {
-            switch field {
-            case 1: key = value.array
-            case 2: end = value.array
-            case 3: watch.since = value.signed
-            case 4: watch.wantsProgress = value.isTrue
-            case 5:
-                let filters = try value.packed()
-                if filters.contains(0) { watch.withoutPuts = true }
-                if filters.contains(1) { watch.withoutDeletions = true }
-            case 6: watch.wantsPrevious = value.isTrue
-            case 7: id = value.signed
-            case 8: isFragmented = value.isTrue
-            default: break
-            }
-        }
-        if watch.since < 0 { return reject(V3Error.compacted.message) }
-        // The smallest possible key.
-        if key.isEmpty { key = [0] }
-        watch.range = KeyRange(key: key, rangeEnd: end)
+    private func create(_ request: Etcdserverpb_WatchCreateRequest, isRetry: Bool) -> Bool {
+        if request.startRevision < 0 { return reject(V3Error.compacted.message) }
+        // An empty key means the smallest possible one.
+        let key = request.key.isEmpty ? [0] : [UInt8](request.key)
+        var watch = MVCCWatch(id: 0, range: KeyRange(key: key, rangeEnd: [UInt8](request.rangeEnd)))
+        watch.since = request.startRevision
+        watch.wantsProgress = request.progressNotify
+        watch.wantsPrevious = request.prevKv
+        watch.withoutPuts = request.filters.contains(.noput)
+        watch.withoutDeletions = request.filters.contains(.nodelete)
         do throws(V3Error) {
             try context.authorize(caller, .operation(.range(RangeRequest(watch.range))))
         } catch {
@@ -146,6 +128,7 @@ final class WatchCall: RequestStream, GuardedCall {
             return reject("mvcc: watcher range is empty")
         }
         guard let stream else { return true }
+        var id = request.watchID
         if id == 0 {
             while numbers[nextID] != nil { nextID += 1 }
             id = nextID
@@ -162,7 +145,7 @@ final class WatchCall: RequestStream, GuardedCall {
         watch.id = lastNumber
         numbers[id] = lastNumber
         watches[lastNumber] = Watch(
-            id: id, isFragmented: isFragmented, options: watch, identity: caller.identity)
+            id: id, isFragmented: request.fragment, options: watch, identity: caller.identity)
         context.traffic.count(.range(RangeRequest(watch.range)), by: caller)
         if lastNumber - lastReportedNumber >= Self.maxUnreported, !isPaused {
             isPaused = true
@@ -191,8 +174,7 @@ final class WatchCall: RequestStream, GuardedCall {
         }
     }
 
-    private func cancel(_ message: ByteBuffer) throws(V3Error) {
-        let id = try message.integerField(1)
+    private func cancel(watch id: Int64) {
         guard let number = numbers.removeValue(forKey: id), let stream else { return }
         context.kv.cancel(watch: number, of: stream)
     }
@@ -390,15 +372,4 @@ extension WatchCall: MVCCWatchSink {
 extension KeyRange {
     /// The approximate memory of a watch, here and in the replica's index of watches.
     var watchBytes: Int { 768 + bytes }
-}
-
-extension ProtobufReader.Payload {
-    /// The values of a repeated varint field, packed or not.
-    func packed() throws(V3Error) -> [UInt64] {
-        switch self {
-        case .number(let value): return [value]
-        case .fixed: return []
-        case .bytes(let slice): return try ProtobufReader.numbers(slice)
-        }
-    }
 }
