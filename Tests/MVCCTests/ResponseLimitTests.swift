@@ -61,16 +61,6 @@ struct ResponseLimitTests {
         #expect(limited.run(puts[0]) == .success(.txn(succeeded: true, [.put(previous: nil)])))
     }
 
-    @Test func onlyOverlappingRangesCountAsRepeatedScans() {
-        func repeats(_ operations: [Operation]) -> Bool { Txn(failure: operations).repeatsScans(moreThan: 2) }
-        func compare(_ range: KeyRange) -> Operation { .txn(Txn(compares: [Compare(range, .equal, .value([]))])) }
-        let adjacent = (1...100).map { (key: UInt8) in compare(KeyRange([key], .before([key + 1]))) }
-        #expect(!repeats(adjacent + adjacent))
-        #expect(repeats(adjacent + [.range(RangeRequest(Self.all)), .delete("a", to: "b")]))
-        #expect(!repeats(Array(repeating: compare(KeyRange([1])), count: 32)))
-        #expect(repeats(Array(repeating: compare(KeyRange([1])), count: 33)))
-    }
-
     @Test func compareSeesKeysBeyondFirstChunk() {
         var store = MVCCStore(table: MemoryMVCCTable())
         let large = [UInt8](repeating: 1, count: 2 << 20)

@@ -372,9 +372,8 @@ async def old_values():
     watch = channel.start("GRPC", "/etcdserverpb.Watch/Watch", TOKENS["role"], framed({"1": {"1": keys[-1], "6": 1}}), ends=False)
     assert await until(lambda: watch.size)
     keep = {"2": [{"2": {"1": key, "5": 1}} for key in keys[:128]]}
-    scan = {"1": [{"3": "/u/", "64": "/u0"}] * 33, "2": {"2": {"1": "/u/x"}}}
-    calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Txn", framed(txn)) for txn in (keep, scan)])
-    assert not any(call.size for call in calls), "a transaction was not rejected"
+    calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Txn", framed(keep))])
+    assert not calls[0].size, "the transaction was not rejected"
     calls = await all_at_once("GRPC", TOKENS["role"], [("/etcdserverpb.KV/Put", framed({"1": key})) for key in keys])
     assert all(call.size for call in calls) and await until(lambda: watch.size > 1_400_000)
 

@@ -114,8 +114,6 @@ final class KVService {
                 return read(.txn(request.txn), isSerializable: request.isSerializable, caller, completion)
             }
             try checkSize(message)
-            // All other writes wait for these scans.
-            if request.txn.repeatsScans(moreThan: max(32, context.settings.maxTxnOps / 4)) { throw .tooManyOperations }
             try context.checkAlarms(adds: request.puts ? message.readableBytes : nil)
             if request.keepsValues { return copyValues(.txn(request.txn), caller, completion) }
             change(.txn(request.txn), caller, completion)
