@@ -241,7 +241,7 @@ struct ClientRouterTests {
                 buckets = [:]
                 continue
             }
-            guard let sample = line.wholeMatch(of: /([a-z_]+)(\{([A-Za-z_]+="[^"\n]*",?)+\})? ([-+.e0-9]+)/),
+            guard let sample = line.wholeMatch(of: /([a-z_]+)(\{([A-Za-z_]+="[^"\n]*",?)+\})? (\+Inf|[-+.e0-9]+)/),
                 let value = Double(sample.4)
             else {
                 formatErrors.append("not a sample: \(line)")

@@ -1,5 +1,6 @@
 import Auth
 import Glibc
+import History
 import NIOCore
 import ReplicaCore
 import ReplicaRuntime
@@ -44,6 +45,8 @@ final class FakeReplica: ReplicaBackend {
     var clients: [[UInt8]] = []
     /// Called with each v2 command before it is applied.
     var onApply: ((Command) -> Void)?
+    /// Runs a query on a member's files. If nil, queries fail as on a replica that has not started.
+    var runInspection: (((Inspection) -> Void) -> Void)?
 
     let store = FakeStore()
     private var raftIndex: UInt64 = 4
@@ -327,4 +330,14 @@ extension FakeReplica: AuthBackend {
     var isV3AuthEnabled: Bool { authStores.v3.isEnabled }
     var appliedIndex: UInt64 { status.appliedIndex }
     func user(ofToken digest: [UInt8]) -> AuthName? { tokens[digest].flatMap { authStores.v3.user($0)?.name } }
+}
+
+extension FakeReplica: InspectionBackend {
+    var archiverStatus: ArchiverStatus { ArchiverStatus() }
+
+    func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
+        guard let runInspection else { return nil }
+        runInspection(work)
+        return {}
+    }
 }

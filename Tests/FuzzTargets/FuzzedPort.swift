@@ -113,6 +113,14 @@ extension FuzzedPort {
 
     private static func makeReplica() -> FakeReplica {
         let replica = FakeReplica()
+        // Without files, the routes of the history would end before they parse their request.
+        replica.runInspection = { work in
+            do {
+                try SampleFiles.inspect(["/a", "/d/b", "/a"], work)
+            } catch {
+                fatalError("cannot write the sample files: \(error)")
+            }
+        }
         _ = replica.store.apply(.grant(lease: 7, seconds: 600))
         for key in ["a", "b", "a", "c"] {
             _ = replica.store.apply(.operation(.put(PutRequest(key: bytes(key), value: bytes("v")))))

@@ -39,13 +39,3 @@ package enum SampleFiles {
         try withScratchDirectory { try body(Inspection(of: write(keys, in: $0)) { fatalError("\($0)") }) }
     }
 }
-
-/// Without this, the routes of the history would end before they parse their request.
-extension FakeReplica: InspectionBackend {
-    var archiverStatus: ArchiverStatus { ArchiverStatus() }
-
-    func inspect(_ work: @escaping @Sendable (Inspection) -> Void) -> (@Sendable () -> Void)? {
-        do { try SampleFiles.inspect(["/a", "/d/b", "/a"], work) } catch { fatalError("cannot write the sample files: \(error)") }
-        return {}
-    }
-}

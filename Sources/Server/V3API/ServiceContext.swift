@@ -28,7 +28,7 @@ package final class ServiceContext {
 
     /// - Parameter hasher: Shared by both APIs, so that only one password is hashed at a time.
     package init(
-        _ backend: any V3Replica, settings: V3Settings, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher,
+        _ backend: any ReplicaBackend, settings: V3Settings, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher,
         loop: any EventLoop
     ) {
         replica = backend
@@ -36,7 +36,7 @@ package final class ServiceContext {
         cluster = backend
         (shared, traffic) = (hasher.shared, hasher.shared.traffic)
         let jwt = settings.jwtProvider.map { JWTWorker($0, loop: loop, permits: hasher.shared.tokens) }
-        authorizer = V3Authorizer(backend, backend, hasher: hasher, jwt: jwt, policy: policy)
+        authorizer = V3Authorizer(backend, hasher: hasher, jwt: jwt, policy: policy)
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.settings = settings

@@ -188,7 +188,7 @@ struct V3AuthorizerTests {
 
     init() {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
-        authorizer = V3Authorizer(replica, replica, hasher: PasswordHasher(loop: loop), jwt: nil)
+        authorizer = V3Authorizer(replica, hasher: PasswordHasher(loop: loop), jwt: nil)
         for command: V3AuthCommand in [
             .addUser(BuiltIn.root, password: [1]), .grantRole(BuiltIn.root, to: BuiltIn.root), .addUser([7], password: nil),
             .addRole([8]),

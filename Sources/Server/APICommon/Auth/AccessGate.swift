@@ -2,9 +2,6 @@ import Auth
 import ReplicaCore
 import ReplicaRuntime
 
-/// The replica interfaces that the v3 services need.
-package typealias V3Replica = ReplicaBackend & KVBackend & MaintenanceBackend & AuthBackend
-
 /// Authenticates a request of either API and applies `AccessPolicy` to it before its handler runs.
 /// Confined to the event loop.
 ///
@@ -16,10 +13,10 @@ package final class AccessGate {
     }
 
     package let authenticator: Authenticator
-    private let replica: any V3Replica
+    private let replica: any ReplicaBackend
     private let authorizer: V3Authorizer
 
-    package init(_ replica: any V3Replica, authorizer: V3Authorizer, hasher: PasswordHasher) {
+    package init(_ replica: any ReplicaBackend, authorizer: V3Authorizer, hasher: PasswordHasher) {
         self.replica = replica
         self.authorizer = authorizer
         authenticator = Authenticator(replica: replica, hasher: hasher)
@@ -48,7 +45,7 @@ package final class AccessGate {
     package func admit(_ caller: V3Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
         check(caller, rule) { [self] rejection in
             guard rejection == nil, rule.isLinearizable else { return then(rejection) }
-            caller.catchUp(replica, withdrawingFrom: replica) { [self] reason in
+            caller.catchUp(replica) { [self] reason in
                 if let reason { return then(.unavailable(reason)) }
                 // One ReadIndex round releases any number of these requests, and each may list all users.
                 replica.scheduleBulkWork { if !caller.isCancelled { self.check(caller, rule, then: then) } }

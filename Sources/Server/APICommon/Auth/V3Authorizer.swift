@@ -22,21 +22,18 @@ package enum RequiredPermission {
 /// that a denied request fails at once and costs nothing. A read is checked again when its result is ready, and a write when its
 /// log entry is applied.
 package final class V3Authorizer {
-    package let backend: any AuthBackend & ReplicaBackend
+    package let backend: any ReplicaBackend
     package let policy: AccessPolicy
-    private let kv: any KVBackend
     package let passwords: CredentialCache
     /// Nil for simple tokens, which are random and replicated to all members through the log.
     private let jwt: JWTWorker?
     package let watchGuard: WatchGuard
 
     package init(
-        _ backend: any AuthBackend & ReplicaBackend, _ kv: any KVBackend, hasher: PasswordHasher, jwt: JWTWorker?,
-        policy: AccessPolicy = AccessPolicy()
+        _ backend: any ReplicaBackend, hasher: PasswordHasher, jwt: JWTWorker?, policy: AccessPolicy = AccessPolicy()
     ) {
         self.policy = policy
         self.backend = backend
-        self.kv = kv
         self.jwt = jwt
         watchGuard = WatchGuard(backend)
         // A user with an empty password hash matches no password.
@@ -190,7 +187,7 @@ package final class V3Authorizer {
     ///
     /// - Parameter reject: Called instead if this member is out of service, so that its stale state denies nothing for good.
     package func catchUp(for caller: V3Caller, else reject: @escaping (V3Error) -> Void, then completion: @escaping () -> Void) {
-        caller.catchUp(kv, withdrawingFrom: backend) { $0 == .servedByOthers ? reject(V3Error(.servedByOthers)) : completion() }
+        caller.catchUp(backend) { $0 == .servedByOthers ? reject(V3Error(.servedByOthers)) : completion() }
     }
 
     // MARK: Tokens

@@ -144,14 +144,12 @@ package final class V3Caller {
     ///
     /// The wait is withdrawn on cancellation. Without a quorum it lasts for seconds, and `body` retains the request, which the
     /// memory budget no longer counts once its stream is reset.
-    package func catchUp(
-        _ kv: any KVBackend, withdrawingFrom replica: any ReplicaBackend, _ body: @escaping (Unavailable?) -> Void
-    ) {
+    package func catchUp(_ replica: any ReplicaBackend, _ body: @escaping (Unavailable?) -> Void) {
         if isCancelled { return }
         lastWait += 1
         let number = lastWait
         var isFinished = false
-        let token = kv.waitForReadIndex { [self] reason in
+        let token = replica.waitForReadIndex { [self] reason in
             isFinished = true
             trace.add(replica.takeTiming())
             waits[number] = nil

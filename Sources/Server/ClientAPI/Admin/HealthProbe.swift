@@ -50,7 +50,7 @@ final class HealthProbe {
         }
     }
 
-    private var alarms: [MemberAlarm] { (replica as? any MaintenanceBackend)?.alarms ?? [] }
+    private var alarms: [MemberAlarm] { replica?.alarms ?? [] }
 
     private var isCorrupt: Bool { replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } }
 
@@ -96,7 +96,7 @@ final class HealthProbe {
         // This is the liveness check. A restart does not help a member that waits for a quorum, and begins a healing again.
         case .serializableRead: nil
         case .linearizableRead: replica?.status.fault.map { V3Error($0).message }
-        case .nonLearner: (replica as? any MaintenanceBackend)?.isLearner == true ? "not supported for learner" : nil
+        case .nonLearner: replica?.isLearner == true ? "not supported for learner" : nil
         }
     }
 

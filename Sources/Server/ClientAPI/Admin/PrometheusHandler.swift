@@ -116,7 +116,7 @@ final class PrometheusHandler {
         writeStore(into: &page)
         writeMVCC(keys: keys, into: &page)
         writeIntegrity(into: &page)
-        if let status = (replica as? any InspectionBackend)?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
+        if let status = replica?.archiverStatus { HistoryMetrics(status: status).write(into: &page) }
         configuration.loopTurns.write(into: &page)
         writeProcess(into: &page)
         return page

@@ -37,14 +37,14 @@ final class InspectEndpoint {
                 let work = InspectQuery(
                     query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
                     access: replica.authStores, origin: origin(for: user, in: space),
-                    archiver: (replica as? any InspectionBackend)?.archiverStatus ?? ArchiverStatus())
+                    archiver: replica.archiverStatus)
                 caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.run(work, caller, $0, on: exchange) }
             }
         }
         let start = { [replica] in query == .status ? replica.refreshStatistics { admit() } : admit() }
         if isSerializable, !replica.status.rejectsReads { return start() }
         // First, so that a token or a permission that another member has just acknowledged is known here.
-        caller.catchUp(context.kv, withdrawingFrom: replica) { reason in
+        caller.catchUp(replica) { reason in
             guard let reason else { return start() }
             let advice = "check the cluster with `etclitectl endpoint health`, or query this member alone with --consistency s"
             Self.reject(
@@ -81,14 +81,13 @@ final class InspectEndpoint {
 
     private func run(_ query: InspectQuery, _ caller: V3Caller, _ permit: FairSemaphore.Permit, on exchange: HTTPExchange) {
         guard exchange.isOpen else { return }
-        guard let backend = replica as? any InspectionBackend else { return HTTPResponses.notFound(exchange) }
         // A box, because the handler must be released on the event loop and the thread may hold the last reference.
         let handler = NIOLoopBoundBox<((Result<ByteBuffer, Inspect.Failure>) -> Void)?>(nil, eventLoop: context.loop)
         let work: @Sendable (Inspection) -> Void = { files in
             let result = Result { () throws(Inspect.Failure) in try query.run(files) }
             handler.eventLoop.execute { handler.value.take()?(result) }
         }
-        guard let cancel = backend.inspect(work) else { return Self.reject(exchange, .overloaded) }
+        guard let cancel = replica.inspect(work) else { return Self.reject(exchange, .overloaded) }
         caller.onCancel(cancel)
         let timer = context.loop.assumeIsolated().scheduleTask(in: Self.timeout) {
             cancel()
@@ -182,7 +181,7 @@ final class InspectEndpoint {
             let result = Result { () throws(HistoryError) in try files.forgetStatus() }
             handler.eventLoop.execute { handler.value.take()?(result) }
         }
-        guard (replica as? any InspectionBackend)?.inspect(work) != nil else { return Self.reject(exchange, .overloaded) }
+        guard replica.inspect(work) != nil else { return Self.reject(exchange, .overloaded) }
         handler.value = { result in
             defer { extendLifetime(permit) }
             switch result {

@@ -78,18 +78,16 @@ package final class ClientRouter: HTTPResponder {
         (health.isReady, health.isHealing) = (true, false)
         let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost))
         let accessPolicy = configuration.accessPolicy
-        if let store = replica as? any V3Replica {
-            let services = V3Services(
-                ServiceContext(store, settings: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
-            if let listener { services.context.budget = listener.budget }
-            context = services.context
-            context?.publishHasUsers()
-            grpc.startServing(services)
-            metrics.services = services
-            requests.slowRequests = (services.context.metrics.slowRequests, replica)
-            if compacts { AutoCompaction(services.context, configuration.v3.compactionRetention).start() }
-            endpoints = ReplicaEndpoints(replica: replica, services: services, requests: requests)
-        }
+        let services = V3Services(
+            ServiceContext(replica, settings: configuration.v3, policy: accessPolicy, hasher: hasher, loop: loop))
+        if let listener { services.context.budget = listener.budget }
+        context = services.context
+        context?.publishHasUsers()
+        grpc.startServing(services)
+        metrics.services = services
+        requests.slowRequests = (services.context.metrics.slowRequests, replica)
+        if compacts { AutoCompaction(services.context, configuration.v3.compactionRetention).start() }
+        endpoints = ReplicaEndpoints(replica: replica, services: services, requests: requests)
         startupQueue.drain(to: self)
     }
 

@@ -27,6 +27,10 @@ package protocol KVBackend: AnyObject {
     @discardableResult
     func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken
 
+    /// Withdraws a request whose client has disconnected. Its completion handler is not called.
+    ///
+    /// A write that has been neither appended nor forwarded is dropped; any other may still be applied. Does nothing
+    /// if the request has already completed.
     func withdraw(_ token: RequestToken)
 
     /// The leases as applied on this member, ordered by expiry time on the leader and by ID elsewhere.

@@ -3,11 +3,12 @@ import NIOCore
 import ReplicaCore
 import V2Store
 
-/// The replica's general interface: its status, members, statistics and backups, and the requests of the v2 API.
+/// The replica's interface for the client API. It declares the status, members, statistics and backups, and the
+/// requests of the v2 API. The protocols that it inherits group the rest by topic.
 ///
 /// Confined to one connection loop, where `ReplicaProxy` implements it. Every call is made on it,
 /// and each completion handler runs on it exactly once, possibly before the call returns.
-package protocol ReplicaBackend: AnyObject {
+package protocol ReplicaBackend: KVBackend, AuthBackend, MaintenanceBackend, InspectionBackend {
     var status: ReplicaStatus { get }
     var origin: ResponseOrigin { get }
     /// Whether this member rejects clients because its state differs from that of other members.
@@ -35,12 +36,6 @@ package protocol ReplicaBackend: AnyObject {
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken
-
-    /// Withdraws a request whose client has disconnected. Its completion handler is not called.
-    ///
-    /// A write that has been neither appended nor forwarded is dropped; any other may still be applied. Does nothing if the
-    /// request has already completed.
-    func withdraw(_ token: RequestToken)
 
     /// Caches an encoded listing for `cached` until something below `path` changes.
     ///

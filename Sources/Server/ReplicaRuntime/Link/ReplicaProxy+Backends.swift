@@ -6,7 +6,7 @@ import NIOCore
 import ReplicaCore
 import V2Store
 
-extension ReplicaProxy: ReplicaBackend, KVBackend, AuthBackend, MaintenanceBackend, InspectionBackend {
+extension ReplicaProxy: ReplicaBackend {
     // MARK: From the view
 
     package var status: ReplicaStatus {

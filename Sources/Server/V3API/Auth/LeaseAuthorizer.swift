@@ -2,13 +2,14 @@ import APICommon
 import Auth
 import MVCC
 import ReplicaCore
+import ReplicaRuntime
 
 /// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to
 /// list it.
 ///
 /// Attaching a key goes through the log and is checked at apply time. Confined to the event loop.
 final class LeaseAuthorizer {
-    private let replica: any V3Replica
+    private let replica: any ReplicaBackend
     private var runningLookups = 0
 
     /// The maximum number of concurrent lookups for one request. They share ReadIndex rounds.
@@ -16,7 +17,7 @@ final class LeaseAuthorizer {
     /// Above this many in total, each request has one at a time, so that listings cannot fill the queue that renewals need.
     private static let busyLookups = 256
 
-    init(_ replica: any V3Replica) { self.replica = replica }
+    init(_ replica: any ReplicaBackend) { self.replica = replica }
 
     /// Reports nil if the admitted caller has `permission` on every key of `leases`. A permission on all keys needs no lookup.
     func check(_ caller: V3Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void)

@@ -31,7 +31,7 @@ final class AuthService {
 
     /// Open to all, as in etcd 3.7: a client that signs its own JWTs needs the auth revision before it has a valid token.
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
-        caller.catchUp(context.kv, withdrawingFrom: context.replica) { [self] reason in
+        caller.catchUp(context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }
             let access = authorizer.backend.v3AuthStore
             var status = Etcdserverpb_AuthStatusResponse()
@@ -45,7 +45,7 @@ final class AuthService {
     func authenticate(_ request: Etcdserverpb_AuthenticateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
         guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
         // Catch up first, so that a user added through another member is known here.
-        caller.catchUp(context.kv, withdrawingFrom: context.replica) { [self] reason in
+        caller.catchUp(context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }
             logIn(AuthName(request.name.utf8), Array(request.password.utf8), caller, attempts: 1, completion)
         }
