@@ -170,7 +170,7 @@ final class AccidentTests: ObjectHistory {
             #expect(plan.items.map(\.verdict) == [verdict, verdict])
         }
         let pod = try #require(plan[key("pods/n/task")])
-        #expect(plan.caveat(for: pod, in: cluster, now: 0)?.contains("starts again from the beginning") == true)
+        #expect(plan.caveat(for: pod, in: cluster)?.contains("starts again from the beginning") == true)
     }
 
     @Test func protobufPodIsRecognisedAsCollectedAndLosesItsStatus() {
@@ -340,19 +340,12 @@ final class AccidentTests: ObjectHistory {
         #expect(try verdicts() == ["nightly": .present, "run": isComplete == "True" ? .cleanedUp : .deletedAgain])
     }
 
-    /// It last ran at midnight on Thursday, 1 January 1970, and it is 3:10 on Friday.
-    @Test(arguments: [
-        (#""*/5 * * * *""#, true), (#""@daily""#, true), (#""0 3 * jan FRI""#, true), (#""0 0 15 * 5""#, true),
-        (#""@weekly""#, false),
-        (#""11-59/2 3 2 * *""#, false), (#""@daily","suspend":true"#, false),
-        (#""0 3 * * *","startingDeadlineSeconds":60"#, false),
-    ])
-    func cronJobIsNamedIfItHasMissedARun(schedule: String, isDue: Bool) throws {
-        put("cronjobs/n/c", spec: #"{"schedule":\#(schedule)}"#, status: #"{"lastScheduleTime":"1970-01-01T00:00:00Z"}"#)
+    @Test(arguments: [false, true])
+    func cronJobIsNamedUnlessItIsSuspended(isSuspended: Bool) throws {
+        put("cronjobs/n/c", spec: #"{"schedule":"@daily","suspend":\#(isSuspended)}"#)
         delete("cronjobs/n/c")
         let (plan, cluster) = try plan()
-        #expect(
-            plan.caveat(for: plan.items[0], in: cluster, now: 97_800)
-                == (isDue ? "it has missed a run, and will run at once" : nil))
+        let expected: String? = isSuspended ? nil : "it may run at once if it has missed a run"
+        #expect(plan.caveat(for: plan.items[0], in: cluster) == expected)
     }
 }

@@ -134,7 +134,7 @@ final class UndeletePlanTests: ObjectHistory {
     @Test func claimHasACaveatUnlessItsVolumeWasRetainedForIt() throws {
         func caveat() throws -> String {
             let (plan, cluster) = try self.plan("claim")
-            return plan.caveat(for: plan.items[0], in: cluster, now: 0) ?? ""
+            return plan.caveat(for: plan.items[0], in: cluster) ?? ""
         }
         put("persistentvolumeclaims/n/claim", spec: #"{"volumeName":"disk"}"#)
         delete("persistentvolumeclaims/n/claim")
@@ -205,7 +205,7 @@ final class UndeletePlanTests: ObjectHistory {
         put("secrets/n/rotated", owners: ["web"], spec: "1")
         delete("rolebindings/n/revoked", "deployments/n/web", "secrets/n/rotated", "secrets/n/same")
         let (plan, cluster) = try plan("web")
-        #expect(plan.items.filter { plan.caveat(for: $0, in: cluster, now: 0) != nil }.map(\.key.name) == ["rotated", "revoked"])
+        #expect(plan.items.filter { plan.caveat(for: $0, in: cluster) != nil }.map(\.key.name) == ["rotated", "revoked"])
     }
 
     @Test func ownerTakesNothingOutsideItsNamespace() {

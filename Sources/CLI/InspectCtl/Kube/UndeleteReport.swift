@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Kubernetes
 import Presentation
 import Recovery
@@ -13,11 +12,10 @@ struct UndeleteReport {
     private var plan: UndeletePlan { run.plan }
 
     var caveats: [ObjectKey: String] {
-        let now = Int64(Date().timeIntervalSince1970)
         let writes = plan.items.filter(\.verdict.isPending)
         return Dictionary(
             uniqueKeysWithValues: writes.compactMap { item in
-                plan.caveat(for: item, in: run.state, now: now).map { (item.key, $0) }
+                plan.caveat(for: item, in: run.state).map { (item.key, $0) }
             })
     }
 

@@ -385,12 +385,12 @@ package struct UndeletePlan {
     // MARK: Caveats
 
     /// Describes what writing the object back does not make right. The text is not escaped.
-    ///
-    /// - Parameter now: Seconds since 1970.
-    package func caveat(for item: Item, in cluster: ClusterState, now: Int64) -> String? {
+    package func caveat(for item: Item, in cluster: ClusterState) -> String? {
         var notes = [storageCaveat(for: item, cluster)]
-        if item.key.qualifiedResource == "cronjobs", let tree = ObjectDecoder.decode(item.target.state.value) {
-            notes.append(CronSchedule.caveat(forCronJob: tree, now: now))
+        if item.key.qualifiedResource == "cronjobs", let tree = ObjectDecoder.decode(item.target.state.value),
+            tree.member("spec", "suspend") != .bool(true)
+        {
+            notes.append("it may run at once if it has missed a run")
         }
         if item.key.qualifiedResource == "nodes" { notes.append("its machine may have been removed on purpose") }
         if item.key.qualifiedResource == "pods", item.target.hasFailed { notes.append("it had already failed, and will not run") }
