@@ -112,7 +112,7 @@ let targets: [Target] = [
         "Storage/HistoryStore",
         [
             "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
-            "Codec", "History",
+            "Codec", "History", "Fairness",
         ]),
     module(
         "Storage/Repair",
@@ -155,7 +155,8 @@ let targets: [Target] = [
     module("Net/Proxy", ["Histogram", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module(
         "Net/PeerTransport",
-        ["Background", "HTTPTransport", "TLS", "Raft", "Members", "Codec", "Histogram", logging, deque] + nio + nioTLS),
+        ["Background", "Fairness", "HTTPTransport", "TLS", "Raft", "Members", "Codec", "Histogram", logging, deque]
+            + nio + nioTLS),
     module(
         "Server/APICommon",
         [

@@ -225,21 +225,6 @@ struct ConnectionTests {
         #expect(try one.onLoop { $0.record.events.count } == events)
     }
 
-    @Test("The reconnect delay starts at zero and doubles up to the maximum, with bounded jitter")
-    func reconnectBackoffDoublesUpToMaximumWithJitter() {
-        var backoff = ReconnectBackoff(PeerLimits())
-        let waits = (0..<10).map { _ in backoff.next { _ in 0 }.nanoseconds / 1_000_000 }
-        #expect(waits == [0, 10, 20, 40, 80, 160, 320, 500, 500, 500])
-        backoff.reset()
-        let first = backoff.next()
-        #expect(first == .zero)
-        for _ in 0..<100 {
-            backoff.jumpToMaxDelay()
-            let wait = backoff.next().nanoseconds / 1_000_000
-            #expect((375...625).contains(wait))
-        }
-    }
-
     @Test("Repeated log events are suppressed, and invented member IDs use bounded memory")
     func logRateLimiterSuppressesRepeatsInBoundedMemory() {
         var limiter = LogRateLimiter()

@@ -1,4 +1,5 @@
 import Codec
+import Fairness
 import HTTPTransport
 import NIOCore
 import Raft
@@ -31,7 +32,7 @@ final class PeerLink: DialedConnectionOwner {
     private var phase = Phase.idle
     /// Set when the peer has been removed or the transport has closed.
     private var isClosed = false
-    private var backoff: ReconnectBackoff
+    private var backoff: Backoff
     /// The state of the current pass over `urls`.
     private var urlIndex = 0
     private var refusedURLs = 0
@@ -58,7 +59,9 @@ final class PeerLink: DialedConnectionOwner {
         self.member = member
         self.links = links
         statistics = PeerStatistics(member: member)
-        backoff = ReconnectBackoff(links.limits)
+        backoff = Backoff(
+            from: .milliseconds(links.limits.minReconnectMilliseconds),
+            to: .milliseconds(links.limits.maxReconnectMilliseconds), retriesAtOnce: true)
     }
 
     var isOpen: Bool { open != nil }
@@ -159,12 +162,17 @@ final class PeerLink: DialedConnectionOwner {
             if NIODeadline.now() - since >= .seconds(1) { backoff.reset() }
             dropQueuedMessages()
             failureDetector.disconnected(isAnotherOpen: incoming != nil)
-            dial(in: backoff.next(), newRound: true)
+            dial(in: nextReconnectDelay(), newRound: true)
             guard !isClosed else { return }
             links.logEvent(.inactive(member, reason: end.text))
             links.event(.linkLost(member, .outgoing))
         case .waiting, .dialing, .open, .idle: return
         }
+    }
+
+    /// The jitter keeps members that were disconnected together from retrying in lockstep.
+    private func nextReconnectDelay() -> TimeAmount {
+        TimeAmount(backoff.recordFailure() * Double.random(in: 0.75...1.25))
     }
 
     private func dialFailed(_ connection: DialedConnection, _ end: ConnectionEnd) {
@@ -174,12 +182,13 @@ final class PeerLink: DialedConnectionOwner {
         case .notConnected(let error) where error.isRefused: refusedURLs += 1
         // A different member listens at this URL, which counts as a refused connection.
         case .rejected(let rejection, _, _) where rejection.reason == .toMismatch: refusedURLs += 1
+        // Fast retries would not change the answer to the handshake.
         case .rejected: backoff.jumpToMaxDelay()
         case .notConnected, .broken, .http, .closed: break
         }
         let isRoundOver = urlIndex >= urls.count
         let isDown = isRoundOver && failureDetector.recordDialRound(allRefused: refusedURLs == urls.count)
-        dial(in: isRoundOver ? backoff.next() : .zero, newRound: isRoundOver)
+        dial(in: isRoundOver ? nextReconnectDelay() : .zero, newRound: isRoundOver)
         report(end, at: url)
         if isDown, !isClosed { links.event(.memberDown(member)) }
     }

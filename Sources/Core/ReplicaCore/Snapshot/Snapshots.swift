@@ -1,4 +1,5 @@
 import Codec
+import Fairness
 import Raft
 
 /// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` prepares them.
@@ -10,7 +11,12 @@ import Raft
 package final class Snapshots: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
-    private var backoff = SnapshotBackoff()
+    /// Each attempt transfers the whole state database, and a member that is too old for its schema rejects all of them
+    /// until it is upgraded. The first retry is immediate, because the member may only have caught up or be receiving
+    /// another snapshot.
+    private static let initialBackoff = Backoff(from: .seconds(1), to: .seconds(60), retriesAtOnce: true)
+    /// For the members that have rejected a snapshot.
+    private var backoffs: [MemberID: Backoff] = [:]
     /// The failures that are not yet reported to the machine, each with its due time in monotonic nanoseconds.
     private var delayedReports: [MemberID: (position: LogPosition, until: Int64)] = [:]
     /// Verified snapshots in arrival order. `PeerLinks` admits one at a time, and the machine decides on each immediately.
@@ -60,10 +66,10 @@ package final class Snapshots: ReplicaComponent {
         }
         guard !disk.isStopping else { return }
         switch outcome {
-        case .delivered: backoff.reset(member)
+        case .delivered: backoffs[member] = nil
         case .failed: break
         case .rejected:
-            let seconds = backoff.recordRejection(by: member)
+            let seconds = backoffs[member, default: Self.initialBackoff].recordFailure().components.seconds
             if seconds > 0 { return delayReport(of: snapshot.position, for: member, seconds: seconds) }
         }
         raft.step(.snapshotSent(member, snapshot.position, succeeded: outcome.succeeded))
@@ -83,7 +89,7 @@ package final class Snapshots: ReplicaComponent {
 
     /// Called when the reason for which the member rejected a snapshot may have passed.
     func endBackoff(for member: MemberID) {
-        backoff.reset(member)
+        backoffs[member] = nil
         if delayedReports.removeValue(forKey: member) != nil { raft.step(.snapshotSent(member, .origin, succeeded: false)) }
     }
 

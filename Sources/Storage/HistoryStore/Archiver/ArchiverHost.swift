@@ -65,22 +65,3 @@ final class ArchiverJob<Value: Sendable>: Sendable {
     /// Nil while the work runs.
     var result: Result<Value, StorageError>? { outcome.withLock { $0 } }
 }
-
-/// Exponential back-off, from one second on.
-struct Backoff {
-    let maxSeconds: Int64
-    private(set) var failures = 0
-    /// Monotonic nanoseconds.
-    var notBefore = Int64.min
-
-    /// Returns the seconds until the next attempt.
-    @discardableResult
-    mutating func recordFailure(at now: Int64) -> Int64 {
-        let seconds = min(1 << min(failures, 20), maxSeconds)
-        failures += 1
-        notBefore = now + seconds * HistorySettings.second
-        return seconds
-    }
-
-    mutating func reset() { (failures, notBefore) = (0, .min) }
-}

@@ -1,4 +1,5 @@
 import Codec
+import Fairness
 import History
 import StateStore
 import StateTransfer
@@ -44,7 +45,9 @@ struct BaseMaker {
     private let lock: StateFileLock
     private let host: ArchiverHost
     private var running: Running?
-    private var backoff = Backoff(maxSeconds: 600)
+    private var backoff = Backoff(from: .seconds(1), to: .seconds(600))
+    /// The earliest start of the next copy, in monotonic nanoseconds.
+    private var notBefore = Int64.min
     /// A finished base snapshot of `Purpose.archive`.
     private(set) var staged: HistoryItem?
     private(set) var failures: UInt64 = 0
@@ -72,7 +75,7 @@ struct BaseMaker {
         bytes > Self.maxCompactedBytes ? max(bytes, FileOperations.size(stateDatabase) ?? 0) : bytes
     }
 
-    func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= backoff.notBefore }
+    func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= notBefore }
 
     /// Removes what a crash has left in the data directory.
     func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
@@ -133,8 +136,16 @@ struct BaseMaker {
         if reservedBytes > budget.allowedBytes { cancel() }
         guard isArchivePathLocal, isSpaceNeeded else { return }
         cancel()
-        if staged != nil { backoff.recordFailure(at: now) }
+        if staged != nil { backOff(at: now) }
         discardStaged()
+    }
+
+    /// Returns the seconds until the next attempt.
+    @discardableResult
+    private mutating func backOff(at now: Int64) -> Int64 {
+        let seconds = backoff.recordFailure().components.seconds
+        notBefore = now + seconds * HistorySettings.second
+        return seconds
     }
 
     /// Collects a finished copy. Returns it if it belongs to the history.
@@ -157,12 +168,12 @@ struct BaseMaker {
             lastMadeAt = now
             backoff.reset()
             // However often a base is needed, copying takes at most a fifth of the time.
-            backoff.notBefore = now + max(HistorySettings.second, 4 * (now - finished.startedAt))
+            notBefore = now + max(HistorySettings.second, 4 * (now - finished.startedAt))
             if finished.purpose == .history { return item }
             staged = item
             if item.timeline == Timeline.unassigned { discardStaged() }
         } catch {
-            let seconds = backoff.recordFailure(at: now)
+            let seconds = backOff(at: now)
             if !finished.job.cancellation.isCancelled {
                 failures += 1
                 host.report(.baseFailed(error, retrySeconds: seconds))

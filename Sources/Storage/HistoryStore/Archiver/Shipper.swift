@@ -1,4 +1,5 @@
 import Codec
+import Fairness
 import History
 import StateStore
 import StorageFiles
@@ -38,7 +39,9 @@ final class Shipper {
     var mayWaitForPeers = true
     private(set) var progress = ArchiveProgress()
     private var running: [Running] = []
-    private var backoff = Backoff(maxSeconds: 30)
+    private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
+    /// The earliest start of the next delivery, in monotonic nanoseconds.
+    private var notBefore = Int64.min
     private var status: ArchiverStatus.Destination
     /// Whether the gap that retention is making has been counted.
     private var isDropping = false
@@ -111,7 +114,7 @@ final class Shipper {
     }
 
     var hasPeers: Bool { !peers.isEmpty }
-    var isFailing: Bool { backoff.failures > 0 }
+    var isFailing: Bool { backoff.isFailing }
     var isRunning: Bool { !running.isEmpty }
 
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
@@ -179,11 +182,14 @@ final class Shipper {
                 host.report(.archiveEmptied(path: path))
                 startOver(after: stateIndex)
             case .success(.beginsAfterForgetting): startOver(after: stateIndex)
-            case .success(.postponed): (isPostponed, backoff.notBefore) = (true, time.monotonic + HistorySettings.second)
+            case .success(.postponed):
+                isPostponed = true
+                notBefore = time.monotonic + HistorySettings.second
             case .failure where delivery.job.cancellation.isCancelled: break
             case .failure(let error):
                 status.failures += 1
-                let seconds = backoff.recordFailure(at: time.monotonic)
+                let seconds = backoff.recordFailure().components.seconds
+                notBefore = time.monotonic + seconds * HistorySettings.second
                 host.report(.shippingFailed(destination: flag, delivery.item.file, error, retrySeconds: seconds))
                 switch error {
                 case .corrupted(let file, _, _), .removed(let file):
@@ -198,7 +204,7 @@ final class Shipper {
 
     private func record(_ item: HistoryItem, substitutes: [HistoryFile], at time: ArchiverTime) {
         if isFailing { host.report(.shippingRecovered(destination: flag)) }
-        backoff.reset()
+        endBackoff()
         if !item.file.isBase {
             if item.start > progress.end, progress.end > 0 || isDropping {
                 if !isDropping { status.gaps += 1 }
@@ -254,7 +260,7 @@ final class Shipper {
     /// - Parameter previous: The destination that must have a file first.
     func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
         let now = time.monotonic
-        guard now >= backoff.notBefore else { return }
+        guard now >= notBefore else { return }
         for item in next(contents, staged: staged) {
             let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.awaits(item) != true
             let substitutes = substitutes(for: item)
@@ -304,7 +310,10 @@ final class Shipper {
     }
 
     /// Allows another attempt at once.
-    func endBackoff() { backoff.reset() }
+    func endBackoff() {
+        backoff.reset()
+        notBefore = .min
+    }
 
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
