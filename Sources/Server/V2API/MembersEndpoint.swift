@@ -9,8 +9,6 @@ import ReplicaRuntime
 package final class MembersEndpoint {
     private let replica: any ReplicaBackend
     private let clusterID: ClusterIDField
-    private var pendingChanges = 0
-    private static let maxPendingChanges = 64
 
     package init(replica: any ReplicaBackend, clusterID: ClusterIDField) {
         self.replica = replica
@@ -53,7 +51,7 @@ package final class MembersEndpoint {
             let body = try Self.body(of: request)
             let urls = try Self.peerURLs(in: body)
             // `starting` is an etclite extension, set by a member that adds itself when it joins with `-peers`.
-            submit(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) {
+            replica.change(.add(peerURLs: urls, isStarting: body["starting"] == .bool(true))) {
                 Self.sendResponse(with: $0, clusterFields, on: exchange)
             }
         } catch {
@@ -70,21 +68,11 @@ package final class MembersEndpoint {
             let urls = isUpdate ? try Self.peerURLs(in: Self.body(of: request)) : []
             // 0 is never a member ID.
             guard id != 0 else { throw .noSuchMember(name) }
-            submit(isUpdate ? .update(id, peerURLs: urls) : .remove(id)) {
+            replica.change(isUpdate ? .update(id, peerURLs: urls) : .remove(id)) {
                 Self.sendResponse(with: $0, for: name, isUpdate: isUpdate, clusterFields, on: exchange)
             }
         } catch {
             HTTPResponses.message(exchange, error.status, error.message, clusterID: clusterFields)
-        }
-    }
-
-    /// A change cannot be withdrawn, and the memory budget stops counting it when its client leaves.
-    private func submit(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
-        guard pendingChanges < Self.maxPendingChanges else { return completion(.unavailable(.overloaded)) }
-        pendingChanges += 1
-        replica.change(change) { [self] result in
-            pendingChanges -= 1
-            completion(result)
         }
     }
 

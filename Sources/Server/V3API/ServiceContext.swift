@@ -15,7 +15,6 @@ package final class ServiceContext {
     package let gate: AccessGate
     let leaseChanges = RequestWindow(permits: 1024)
     let lockWrites = RequestWindow(permits: 4)
-    let adminCalls = RequestWindow(permits: 64)
     let leaseAuthorizer: LeaseAuthorizer
     let events = EventEncodings()
     package let settings: V3Settings

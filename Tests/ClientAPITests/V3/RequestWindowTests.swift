@@ -52,22 +52,6 @@ struct RequestWindowTests {
         #expect(held == 8)
     }
 
-    @Test(arguments: [AccessRule.root(.local), .rootOf(.v3, .local)])
-    func fewCancelledAdminCallsAreKept(rule: AccessRule) {
-        var held: [UnaryCompletion] = []
-        let handler = MethodGuard(context: makeContext(), rule: rule).guarding(.unary { held.append($2) })
-        for _ in 0..<2 {
-            for _ in 0..<100 {
-                let caller = V3Caller(address: Array("a:1".utf8))
-                caller.trace.requestBytes = 1 << 20
-                if case .unary(let serve) = handler { serve(ByteBuffer(), caller) { _ in } }
-                caller.cancel()
-            }
-            let count = exchange(&held, with: []).count
-            #expect(count == 8)
-        }
-    }
-
     @Test func cancelledLoginDoesNotRetainItsCall() {
         replica.heldV3AuthChanges = []
         var caller = V3Caller(address: [])

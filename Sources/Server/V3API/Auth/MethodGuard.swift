@@ -13,12 +13,7 @@ struct MethodGuard {
     func guarding(_ handler: V3Method.Handler) -> V3Method.Handler {
         if rule == .anyone { return handler }
         switch handler {
-        case .unary(let unbounded):
-            let serve =
-                switch rule {
-                case .root, .rootOf, .compaction: bounding(unbounded)
-                default: unbounded
-                }
+        case .unary(let serve):
             return .unary { message, caller, completion in
                 if !caller.requiresLeader, context.gate.isOpenToAll(rule) { return serve(message, caller, completion) }
                 admit(caller) { error in
@@ -29,21 +24,6 @@ struct MethodGuard {
             return .stream { caller, responseStream in
                 AuthorizingRequestStream(self, caller, responseStream) { open(caller, responseStream) }
             }
-        }
-    }
-
-    private func bounding(_ serve: @escaping V3Method.Serve) -> V3Method.Serve {
-        { message, caller, completion in enterAdminWindow(caller, completion) { serve(message, caller, $0) } }
-    }
-
-    /// Most administrative work outlives a cancelled call. It holds a place for as long as it retains `body`'s completion.
-    func enterAdminWindow(
-        _ caller: V3Caller, _ completion: @escaping UnaryCompletion, _ body: @escaping (@escaping UnaryCompletion) -> Void
-    ) {
-        let mayWait = context.adminCalls.isFull
-        context.adminCalls.enter(caller, on: context.loop, bytes: 1024 + caller.trace.requestBytes) { place in
-            if mayWait, !context.gate.stillAllows(caller, rule) { return completion(.failure(.permissionDenied)) }
-            body { result in withExtendedLifetime(place) { completion(result) } }
         }
     }
 

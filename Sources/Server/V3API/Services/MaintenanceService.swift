@@ -55,10 +55,8 @@ final class MaintenanceService {
                 return completion(.failure(.memberNotFound))
             }
             guard isRaised != context.cluster.alarms.contains(alarm) else { return respond(isRaised ? [alarm] : []) }
-            method.enterAdminWindow(caller, completion) { completion in
-                context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
-                    completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
-                }
+            context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
+                completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
             }
         }
     }
