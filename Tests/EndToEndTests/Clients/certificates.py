@@ -147,6 +147,8 @@ limited = trusted(Certificate(extensions=f"{CA}\nnameConstraints=critical,{limit
 for name in ["DNS:a.OK.test", "DNS:book.test", "DNS:a.no.ok.test", "DNS:*.ok.test", "DNS:*.a.ok.test", "IP:10.0.0.1", "IP:::1",
              "email:a@ok.test", "email:a@other.test", "URI:spiffe://a.ok.test/x", "URI:spiffe://ok.test/x"]:
     shape("name constraints and " + name, leaf(limited, names=f"{NAMES},{name}"))
+# The common name is a user's name. OpenSSL takes one with a dot for a host name, and applies the constraints to it.
+shape("name constraints and the common name john.doe", leaf(limited, subject="/CN=john.doe"))
 rsa = trusted(Certificate(key=RSA, digest="-sha1"))
 shape("root signed with SHA-1", leaf(rsa))
 shape("leaf signed with SHA-1", leaf(rsa, digest="-sha1"))
