@@ -1,3 +1,4 @@
+import Codec
 import MVCC
 import ReplicaCore
 import ReplicaRuntime
@@ -9,21 +10,22 @@ import Testing
 struct SlowRequestTests {
     @Test("The steps of a request add up by stage, and a step of an earlier request is ignored")
     func stepsAddUpByStage() {
-        var write = RequestTrace(start: 100)
-        write.add(RequestTiming(submitted: 99, proposed: 99, dispatched: 120, completed: 130))
-        var timing = RequestTiming(submitted: 110, proposed: 120, dispatched: 170, completed: 190)
+        func time(_ nanoseconds: Int64) -> MonotonicTime { MonotonicTime(nanoseconds) }
+        var write = RequestTrace(start: time(100))
+        write.add(RequestTiming(submitted: time(99), proposed: time(99), dispatched: time(120), completed: time(130)))
+        var timing = RequestTiming(submitted: time(110), proposed: time(120), dispatched: time(170), completed: time(190))
         (timing.fsync, timing.execution) = (30, 5)
         write.add(timing)
-        #expect([write.consensus, write.fsync, write.apply, write.send(ready: 195, end: 200)] == [20, 30, 20, 10])
-        #expect(write.applyDuration(ready: 195) == 5)
+        #expect([write.consensus, write.fsync, write.apply, write.send(ready: time(195), end: time(200))] == [20, 30, 20, 10])
+        #expect(write.applyDuration(ready: time(195)) == 5)
 
-        var read = RequestTrace(start: 100)
+        var read = RequestTrace(start: time(100))
         read.isReadOnly = true
-        read.add(RequestTiming(submitted: 100, proposed: 100, completed: 140))
-        read.add(RequestTiming(submitted: 141, dispatched: 141, completed: 150))
-        read.add(RequestTiming(submitted: 153, dispatched: 153, completed: 160))
-        #expect([read.consensus, read.fsync, read.apply, read.send(ready: 162, end: 170)] == [40, 0, 16, 13])
-        #expect(read.applyDuration(ready: 162) == 62)
+        read.add(RequestTiming(submitted: time(100), proposed: time(100), completed: time(140)))
+        read.add(RequestTiming(submitted: time(141), dispatched: time(141), completed: time(150)))
+        read.add(RequestTiming(submitted: time(153), dispatched: time(153), completed: time(160)))
+        #expect([read.consensus, read.fsync, read.apply, read.send(ready: time(162), end: time(170))] == [40, 0, 16, 13])
+        #expect(read.applyDuration(ready: time(162)) == 62)
     }
 
     @Test("A transaction is shown as etcd shows it, without values")
@@ -49,7 +51,7 @@ struct SlowRequestTests {
     @Test("The budget admits a burst of 100 lines, and then one every 100 ms")
     func budgetLimitsTheRate() {
         var budget = LogLineBudget()
-        let start: Int64 = 1_000_000_000_000
+        let start = MonotonicTime(1_000_000_000_000)
         #expect((1...500).count { _ in budget.take(at: start) } == 100)
         #expect((1...500).count { _ in budget.take(at: start + 1_000_000_000) } == 10)
     }

@@ -20,7 +20,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         func cancel() { isCancelled = true }
     }
 
-    var monotonic: Int64 = 1_000_000_000
+    var monotonic = MonotonicTime(1_000_000_000)
     var run: UInt64 = 1000
     var isBacklogged = false
     var capacityBytes: UInt64?
@@ -71,8 +71,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
         return Replica(configuration, stored, host: host)
     }
 
-    var bootTime: Int64 { monotonic }
-    var systemTime: Int64 { 1_700_000_000_000_000_000 + monotonic }
+    var bootTime: Int64 { monotonic.nanoseconds }
+    var systemTime: Int64 { 1_700_000_000_000_000_000 + monotonic.nanoseconds }
     func execute(_ body: @escaping () -> Void) { endOfTick.append(body) }
     func schedule(after nanoseconds: Int64, _ body: @escaping () -> Void) -> any Cancellable {
         timers.append(body)

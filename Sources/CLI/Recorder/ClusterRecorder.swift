@@ -1,3 +1,4 @@
+import Codec
 import EtcdClient
 import EtcdProto
 import GRPCTransport
@@ -33,7 +34,7 @@ package final class ClusterRecorder {
     private var mismatches = Mismatches()
     private var hasFollowed = false
     /// Set when several watches have gained nothing over one.
-    private var nextCatchUp = Int64.min
+    private var nextCatchUp = MonotonicTime.min
     private var compactedAt = WallClock.monotonic
     /// The pause after a failure on a reachable member, where each attempt may read all keys.
     private var backoff: Int64 = 0

@@ -1,3 +1,4 @@
+import Codec
 import HistoryStore
 
 /// The endpoints that have shown another cluster than the recorded one, since one last matched.
@@ -8,12 +9,12 @@ struct Mismatches {
     private static let unreachableWait = 60 * HistorySettings.second
 
     private var counts: [String: Int] = [:]
-    private var firstAt: Int64?
+    private var firstAt: MonotonicTime?
 
     func contains(_ endpoint: String) -> Bool { counts[endpoint] != nil }
 
     /// Returns whether the recorded cluster counts as gone. The caller tries the endpoints in turn.
-    mutating func add(_ endpoint: String, of all: [String], at now: Int64) -> Bool {
+    mutating func add(_ endpoint: String, of all: [String], at now: MonotonicTime) -> Bool {
         let (start, hasTriedAll) = (firstAt ?? now, contains(endpoint))
         firstAt = start
         counts[endpoint, default: 0] += 1

@@ -1,4 +1,5 @@
 import ClientAPI
+import Codec
 import DequeModule
 import HTTPTransport
 import History
@@ -13,7 +14,7 @@ package final class RecorderStatus: HTTPResponder, Sendable {
         var confirmedRevision: Int64 = 0
         var sourceRevision: Int64 = 0
         /// The readings of the cluster's revision that the recording has not reached, with their monotonic times.
-        var readings = Deque<(revision: Int64, time: Int64)>()
+        var readings = Deque<(revision: Int64, time: MonotonicTime)>()
         /// The time of the last reading that it has reached.
         var currentAt = WallClock.monotonic
         var isOpened = false

@@ -58,18 +58,18 @@ final class RecordingStore {
     /// The space that the next flush needs in the history for deleted values.
     private var bufferedDeletionBytes = 0
     private let signal: FlushSignal
-    /// In nanoseconds, as the monotonic times below.
+    /// In nanoseconds.
     private let flushDelay: Int64
     private var committedAt = WallClock.monotonic
     /// Until these times, a few changes wait for more.
-    private var nextLogWrite = Int64.min
-    private var nextFlush = Int64.min
+    private var nextLogWrite = MonotonicTime.min
+    private var nextFlush = MonotonicTime.min
     /// Whether the last flush was for the current request of a command.
     private var hasServedRequest = false
     /// Whether `commitIfDue` is being called, which serves such requests.
     private var isWatching = false
     private var clock = RecorderClock()
-    private var checkpoint: (time: Int64, index: Index) = (WallClock.monotonic, 0)
+    private var checkpoint: (time: MonotonicTime, index: Index) = (WallClock.monotonic, 0)
     /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
     private var obsolete: Index = 0
     private var nextCompaction: Int64

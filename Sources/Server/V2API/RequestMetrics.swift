@@ -1,5 +1,6 @@
 import APICommon
 import Auth
+import Codec
 import HTTPTransport
 import Histogram
 import ReplicaRuntime
@@ -29,7 +30,6 @@ package final class RequestMetrics {
         let user: AuthName?
         /// The size of the value that it writes.
         var valueBytes = 0
-        /// Monotonic nanoseconds.
         let start = WallClock.monotonic
     }
 
@@ -78,7 +78,7 @@ package final class RequestMetrics {
     }
 
     /// The response does not exist yet, so the line has neither its size nor the time to send it.
-    private func logIfSlow(_ timing: Timing, failedWith status: HTTPStatus? = nil, at now: Int64) {
+    private func logIfSlow(_ timing: Timing, failedWith status: HTTPStatus? = nil, at now: MonotonicTime) {
         guard let (log, replica) = slowRequests else { return }
         var trace = RequestTrace(start: timing.start)
         trace.isReadOnly = timing.method == .get || timing.method == .quorumGet

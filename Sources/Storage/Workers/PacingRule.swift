@@ -1,4 +1,6 @@
-/// Decides when the next slice of background writing may follow. Times are monotonic nanoseconds.
+import Codec
+
+/// Decides when the next slice of background writing may follow.
 ///
 /// As in TCP's congestion control, a slow commit of the log halves the rate of slices, and each slice raises it a little. See
 /// docs/architecture/storage.md.
@@ -10,12 +12,12 @@ package struct PacingRule: Sendable {
     private var interval = intervals.upperBound
     /// An estimate of the median, which moves one step towards each sample.
     private var usualCommit: Int64 = 1_000_000
-    private var idleAt = Int64.min
-    private var lastSlice = Int64.min / 2
+    private var idleAt = MonotonicTime.min
+    private var lastSlice = MonotonicTime(.min / 2)
 
     package init() {}
 
-    package mutating func recordCommit(from start: Int64, to end: Int64) {
+    package mutating func recordCommit(from start: MonotonicTime, to end: MonotonicTime) {
         if end - start > 4 * usualCommit + Self.intervals.lowerBound { interval = min(2 * interval, Self.intervals.upperBound) }
         usualCommit += (end - start > usualCommit ? 1 : -1) * max(usualCommit / 64, 1)
         idleAt = end + Self.idleNanoseconds
@@ -24,7 +26,7 @@ package struct PacingRule: Sendable {
     /// Returns the time for which a writer must wait after a slice. All writers share one rate.
     ///
     /// - Parameter backlog: The writer's waiting work, from 0 for none to 1, where it no longer yields.
-    package mutating func pauseAfterSlice(backlog: Double, at now: Int64) -> Int64 {
+    package mutating func pauseAfterSlice(backlog: Double, at now: MonotonicTime) -> Int64 {
         guard now < idleAt else { return 0 }
         interval = max(interval - interval / 64, Self.intervals.lowerBound)
         let pause = Int64(Double(max(0, lastSlice + interval - now)) * max(0, 1 - backlog))

@@ -13,7 +13,7 @@ import V2Store
 /// are callable from any thread.
 package protocol WorkerHost: AnyObject {
     /// Nanoseconds, from an arbitrary origin and since 1970 UTC.
-    var monotonic: Int64 { get }
+    var monotonic: MonotonicTime { get }
     var systemTime: Int64 { get }
 
     func submit(toLog item: LogWriter.Item)
@@ -46,8 +46,8 @@ package enum WorkerRole: Sendable {
 
 /// The result of a worker's step.
 package enum NextStep: Equatable, Sendable {
-    /// The next step is due at an item, at a wake-up, or else at this time in monotonic nanoseconds.
-    case wait(until: Int64?)
+    /// The next step is due at an item, at a wake-up, or else at this time.
+    case wait(until: MonotonicTime?)
     case stopped
 }
 

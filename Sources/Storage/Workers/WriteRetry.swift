@@ -4,8 +4,8 @@ import Codec
 struct WriteRetry {
     /// The stall that was reported to the event loop, which rejects new writes from then on.
     private(set) var reported: WriteStall?
-    /// Monotonic nanoseconds; nil before the first failure.
-    private(set) var nextAttempt: Int64?
+    /// Nil before the first failure.
+    private(set) var nextAttempt: MonotonicTime?
     private var failures = 0
 
     /// The interval at which the log thread and the flush thread check their files and the free space.
@@ -24,7 +24,7 @@ struct WriteRetry {
         return true
     }
 
-    mutating func pause(from now: Int64) { nextAttempt = now + Self.pauseNanoseconds }
+    mutating func pause(from now: MonotonicTime) { nextAttempt = now + Self.pauseNanoseconds }
 
     var shouldReclaim: Bool { failures <= Self.quietAttempts || failures % Self.attemptsBetweenReclaims == 0 }
 }

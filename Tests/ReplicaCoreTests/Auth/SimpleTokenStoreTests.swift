@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import TestSupport
 import Testing
 
@@ -11,19 +12,19 @@ struct SimpleTokenStoreTests {
     @Test("A token expires after its idle timeout, which each use resets")
     func tokenExpiresWhenIdleAndUseRenewsIt() {
         var tokens = SimpleTokenStore(timeToLive: 300)
-        tokens.add(V3User(name: [1], password: [9]), digest: [7], at: 0)
+        tokens.add(V3User(name: [1], password: [9]), digest: [7], at: .zero)
         #expect(
-            tokens.user([7], authStore, at: 299) == [1] && tokens.user([7], authStore, at: 598) == [1]
-                && tokens.user([8], authStore, at: 598) == nil)
-        #expect(tokens.user([7], authStore, at: 898) == nil && tokens.user([7], authStore, at: 600) == nil)
+            tokens.user([7], authStore, at: MonotonicTime(299)) == [1] && tokens.user([7], authStore, at: MonotonicTime(598)) == [1]
+                && tokens.user([8], authStore, at: MonotonicTime(598)) == nil)
+        #expect(tokens.user([7], authStore, at: MonotonicTime(898)) == nil && tokens.user([7], authStore, at: MonotonicTime(600)) == nil)
     }
 
     @Test("A token becomes invalid when its user's password changes or the user is deleted")
     func tokenIsInvalidAfterPasswordChangeOrUserDeletion() {
         var tokens = SimpleTokenStore(timeToLive: 300)
-        tokens.add(V3User(name: [1], password: [8]), digest: [7], at: 0)
-        tokens.add(V3User(name: [2], password: [9]), digest: [6], at: 0)
-        #expect(tokens.user([7], authStore, at: 1) == nil && tokens.user([6], authStore, at: 1) == nil && tokens.count == 0)
+        tokens.add(V3User(name: [1], password: [8]), digest: [7], at: .zero)
+        tokens.add(V3User(name: [2], password: [9]), digest: [6], at: .zero)
+        #expect(tokens.user([7], authStore, at: MonotonicTime(1)) == nil && tokens.user([6], authStore, at: MonotonicTime(1)) == nil && tokens.count == 0)
     }
 
     @Test("A full store evicts unused tokens and keeps those in use")
@@ -31,9 +32,9 @@ struct SimpleTokenStoreTests {
         var tokens = SimpleTokenStore(timeToLive: 1 << 40)
         for number in 0..<Soak.count(70_000, soak: 200_000) {
             let digest = withUnsafeBytes(of: number) { Array($0) }
-            tokens.add(V3User(name: [1], password: [9]), digest: digest, at: Int64(number))
+            tokens.add(V3User(name: [1], password: [9]), digest: digest, at: MonotonicTime(Int64(number)))
             if number % 1000 == 0 {
-                #expect(tokens.user(withUnsafeBytes(of: 0) { Array($0) }, authStore, at: Int64(number)) == [1])
+                #expect(tokens.user(withUnsafeBytes(of: 0) { Array($0) }, authStore, at: MonotonicTime(Int64(number))) == [1])
             }
         }
         #expect(tokens.count <= 65_536)

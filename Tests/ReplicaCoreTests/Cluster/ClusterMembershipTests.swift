@@ -60,34 +60,34 @@ struct ClusterMembershipTests {
     func publishIsRepeatedOnlyAfterTimeout() {
         var membership = membership([])
         let (first, second) = (
-            membership.selfRegistrationChanges(isSingleVoter: true, at: 0),
-            membership.selfRegistrationChanges(isSingleVoter: false, at: 1)
+            membership.selfRegistrationChanges(isSingleVoter: true, at: .zero),
+            membership.selfRegistrationChanges(isSingleVoter: false, at: MonotonicTime(1))
         )
         #expect(first.count == 2 && second.isEmpty)
         let late = FakeHost.configuration().requestTimeoutNanoseconds + 1
-        let due = (membership.shouldRepublish(at: 1), membership.shouldRepublish(at: late))
+        let due = (membership.shouldRepublish(at: MonotonicTime(1)), membership.shouldRepublish(at: MonotonicTime(late)))
         #expect(due == (false, true))
-        let again = membership.selfRegistrationChanges(isSingleVoter: false, at: late)
+        let again = membership.selfRegistrationChanges(isSingleVoter: false, at: MonotonicTime(late))
         #expect(again.count == 1)
         var local = member(one, name: "one")
         local.clientURLs = FakeHost.configuration().clientURLs
         membership.update([local])
-        #expect(membership.isPublished && !membership.shouldRepublish(at: 2 * late))
+        #expect(membership.isPublished && !membership.shouldRepublish(at: MonotonicTime(2 * late)))
     }
 
     @Test("The cluster version waits briefly for the initial members, follows the oldest one, and has one proposal in flight")
     func versionWaitsForInitialMembersAndFollowsOldest() {
         var membership = membership([member(one), member(two)])
-        #expect(membership.versionToPropose(leadingSince: 0, at: 1_000_000_000, connected: []) == nil)
-        let lowest = membership.versionToPropose(leadingSince: 0, at: 2_000_000_000, connected: [])
+        #expect(membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(1_000_000_000), connected: []) == nil)
+        let lowest = membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(2_000_000_000), connected: [])
         #expect(lowest == .minimum)
-        #expect(membership.versionToPropose(leadingSince: 0, at: 2_100_000_000, connected: []) == nil)
+        #expect(membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(2_100_000_000), connected: []) == nil)
         membership.update(clusterVersion: "3.0.0")
         _ = membership.checkHandshake(of: two, running: MemberProgram(etcdVersion: "3.2.1"))
         #expect(
-            membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: []) == nil,
+            membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(3_000_000_000), connected: []) == nil,
             "a disconnected member may have changed its version")
-        let oldest = membership.versionToPropose(leadingSince: 0, at: 3_000_000_000, connected: [two])
+        let oldest = membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(3_000_000_000), connected: [two])
         #expect(oldest == ClusterVersion(major: 3, minor: 2))
     }
 

@@ -1,3 +1,4 @@
+import Codec
 import Raft
 import Testing
 
@@ -8,9 +9,9 @@ struct LeaderTrackerTests {
     private let three = Configuration(voters: [MemberID(1), MemberID(2), MemberID(3)])
 
     private func timeoutReason(_ leader: MemberID, start: Int64, connections: [MemberID: Int64]) -> Unavailable {
-        let tracker = LeaderTracker(current: leader, since: 5, sinceMonotonic: 1000)
+        let tracker = LeaderTracker(current: leader, since: 5, sinceMonotonic: MonotonicTime(1000))
         return tracker.timeoutReason(
-            since: start, at: 3000, localID: MemberID(1), election: 100, configuration: three, connections: connections)
+            since: MonotonicTime(start), at: MonotonicTime(3000), localID: MemberID(1), election: 100, configuration: three, connections: connections)
     }
 
     @Test("A timeout is attributed to a lost leader, a lost connection or neither")
@@ -45,18 +46,18 @@ struct LeaderTrackerTests {
         var logged: [DiskStateChange] = []
         for step in 0..<100 {
             diskState.update(.log, step % 2 == 0 ? .diskFull : nil)
-            if let change = diskState.changeToLog(at: Int64(step) * second / 4) { logged.append(change) }
+            if let change = diskState.changeToLog(at: MonotonicTime(Int64(step) * second / 4)) { logged.append(change) }
         }
         #expect(logged == [.fault(.diskFull)])
         #expect(
-            diskState.changeToLog(at: 26 * second) == nil && diskState.changeToLog(at: 27 * second) == .recovered
-                && diskState.changeToLog(at: 30 * second) == nil)
+            diskState.changeToLog(at: MonotonicTime(26 * second)) == nil && diskState.changeToLog(at: MonotonicTime(27 * second)) == .recovered
+                && diskState.changeToLog(at: MonotonicTime(30 * second)) == nil)
         diskState.update(.state, .locked)
         #expect(
-            diskState.changeToLog(at: 31 * second) == .fault(.filesLocked) && diskState.writeRejection() == .filesLocked
+            diskState.changeToLog(at: MonotonicTime(31 * second)) == .fault(.filesLocked) && diskState.writeRejection() == .filesLocked
                 && diskState.stateStall != nil)
         diskState.update(.log, .removed)
         #expect(
-            diskState.changeToLog(at: 32 * second) == .fault(.filesRemoved) && diskState.writeRejection() == .filesRemoved)
+            diskState.changeToLog(at: MonotonicTime(32 * second)) == .fault(.filesRemoved) && diskState.writeRejection() == .filesRemoved)
     }
 }

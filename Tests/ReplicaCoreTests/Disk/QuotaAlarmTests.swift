@@ -1,3 +1,4 @@
+import Codec
 import Raft
 import Testing
 
@@ -49,33 +50,33 @@ struct QuotaAlarmTests {
             ([5], 5), ([5, 90], 5), ([90, 5, 70], 70), ([5, 7, 0], 7), ([5, 0, 0], .max), ([1, 2, 30, 40, 50], 30),
         ] as [([UInt64], UInt64)])
     func derivedQuotaIsWhatAQuorumOfDisksHolds(disks: [UInt64], quota: UInt64) {
-        var capacities = DiskCapacities(at: 0)
+        var capacities = DiskCapacities(at: .zero)
         let voters = disks.indices.map { MemberID(UInt64($0 + 1)) }
-        for (voter, bytes) in zip(voters, disks) { capacities.record(bytes, of: voter, at: 0) }
-        capacities.record(1, of: MemberID(99), at: 0)
-        #expect(capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)]), heardSince: 0) == quota)
+        for (voter, bytes) in zip(voters, disks) { capacities.record(bytes, of: voter, at: .zero) }
+        capacities.record(1, of: MemberID(99), at: .zero)
+        #expect(capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)]), heardSince: .zero) == quota)
     }
 
     @Test func smallDiskSetsTheQuotaOnceALargeOneIsDown() {
-        var capacities = DiskCapacities(at: 0)
+        var capacities = DiskCapacities(at: .zero)
         let configuration = Configuration(voters: [1, 2, 3].map { MemberID($0) })
-        capacities.record(90, of: MemberID(1), at: 10)
-        capacities.record(70, of: MemberID(2), at: 20)
-        capacities.record(5, of: MemberID(3), at: 30)
-        #expect(capacities.quota(in: configuration, heardSince: 10) == 70)
-        #expect(capacities.quota(in: configuration, heardSince: 20) == 5)
-        #expect(capacities.quota(in: configuration, heardSince: 30) == nil)
+        capacities.record(90, of: MemberID(1), at: MonotonicTime(10))
+        capacities.record(70, of: MemberID(2), at: MonotonicTime(20))
+        capacities.record(5, of: MemberID(3), at: MonotonicTime(30))
+        #expect(capacities.quota(in: configuration, heardSince: MonotonicTime(10)) == 70)
+        #expect(capacities.quota(in: configuration, heardSince: MonotonicTime(20)) == 5)
+        #expect(capacities.quota(in: configuration, heardSince: MonotonicTime(30)) == nil)
     }
 
     @Test(arguments: [1, 0xfff, 1 << 30] as [UInt64])
     func onlyAQuorumWithoutACapCanOutgrowTheOthers(bytes: UInt64) {
-        var capacities = DiskCapacities(at: 0)
+        var capacities = DiskCapacities(at: .zero)
         let configuration = Configuration(voters: [1, 2, 3].map { MemberID($0) })
-        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: false), of: MemberID(1), at: 0)
+        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: false), of: MemberID(1), at: .zero)
         #expect(!capacities.isQuorumWithoutCap(in: configuration))
-        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: true), of: MemberID(2), at: 0)
+        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: true), of: MemberID(2), at: .zero)
         #expect(!capacities.isQuorumWithoutCap(in: configuration))
-        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: false), of: MemberID(3), at: 0)
+        capacities.record(DiskCapacities.report(bytes: bytes, hasCap: false), of: MemberID(3), at: .zero)
         #expect(capacities.isQuorumWithoutCap(in: configuration))
     }
 

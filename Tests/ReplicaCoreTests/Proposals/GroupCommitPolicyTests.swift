@@ -1,3 +1,4 @@
+import Codec
 import Testing
 
 @testable import ReplicaCore
@@ -7,8 +8,8 @@ struct GroupCommitPolicyTests {
     /// A policy after a batch of `count` proposals that was proposed at time 0 and completed at 1000.
     private func afterRound(of count: Int) -> GroupCommitPolicy {
         var policy = GroupCommitPolicy()
-        policy.recordProposal(waiting: count, at: 0)
-        policy.recordCompletion(at: 1000)
+        policy.recordProposal(waiting: count, at: .zero)
+        policy.recordCompletion(at: MonotonicTime(1000))
         return policy
     }
 
@@ -16,7 +17,7 @@ struct GroupCommitPolicyTests {
         _ policy: GroupCommitPolicy, _ count: Int, bytes: Int = 0, isSingleVoter: Bool = false, at now: Int64 = 1100
     ) -> Int64? {
         var policy = policy
-        return policy.delayDeadline(count: count, bytes: bytes, waiting: count, isSingleVoter: isSingleVoter, at: now)
+        return policy.delayDeadline(count: count, bytes: bytes, waiting: count, isSingleVoter: isSingleVoter, at: MonotonicTime(now))?.nanoseconds
     }
 
     @Test("A batch waits for the size of the previous one, for at most one round, unless it is already large")
@@ -35,14 +36,14 @@ struct GroupCommitPolicyTests {
     @Test("The delay is bounded when the previous round is slow or never completes")
     func delayIsBoundedAfterSlowRound() {
         var policy = GroupCommitPolicy()
-        policy.recordProposal(waiting: 10, at: 0)
+        policy.recordProposal(waiting: 10, at: .zero)
         let deadlines = [100, 200, 100 + GroupCommitPolicy.maxDelayNanoseconds].map {
-            policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: $0)
+            policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: MonotonicTime($0))?.nanoseconds
         }
         #expect(deadlines == [100 + GroupCommitPolicy.maxDelayNanoseconds, 100 + GroupCommitPolicy.maxDelayNanoseconds, nil])
         policy = GroupCommitPolicy()
-        policy.recordProposal(waiting: 10, at: 0)
-        policy.recordCompletion(at: 1 << 32)
+        policy.recordProposal(waiting: 10, at: .zero)
+        policy.recordCompletion(at: MonotonicTime(1 << 32))
         #expect(delayDeadline(policy, 1, at: 1 << 32) == 1 << 32 + GroupCommitPolicy.maxDelayNanoseconds)
     }
 
@@ -51,9 +52,9 @@ struct GroupCommitPolicyTests {
         var policy = GroupCommitPolicy()
         func delayedBatches(arriving: Int) -> Int {
             (0..<2000).count { _ in
-                policy.recordProposal(waiting: 10, at: 0)
-                policy.recordCompletion(at: 1000)
-                guard let deadline = policy.delayDeadline(count: 1, bytes: 0, waiting: 1, isSingleVoter: false, at: 1000) else {
+                policy.recordProposal(waiting: 10, at: .zero)
+                policy.recordCompletion(at: MonotonicTime(1000))
+                guard let deadline = policy.delayDeadline(count: 1, bytes: 0, waiting: 1, isSingleVoter: false, at: MonotonicTime(1000)) else {
                     return false
                 }
                 return policy.delayDeadline(count: arriving, bytes: 0, waiting: arriving, isSingleVoter: false, at: deadline)

@@ -20,7 +20,7 @@ struct ProposalTrackerTests {
         let request = tracker.newRequest()
         let payload = CommandCodec.encode(command(bytes), time: 0, client: [], request: request)
         tracker.add(
-            payload, start: start, timeout: 10, .v2 { [results] result in results.change { $0.append("\(request): \(result)") } })
+            payload, start: MonotonicTime(start), timeout: 10, .v2 { [results] result in results.change { $0.append("\(request): \(result)") } })
         _ = tracker.addToBatch(payload)
         return request
     }
@@ -40,7 +40,7 @@ struct ProposalTrackerTests {
         #expect(!tracker.hasCapacity(for: 1) && tracker.count == 4)
         if case .notPending = tracker.withdraw(requests[0]) { Issue.record("the proposal should have been pending") }
         #expect(tracker.hasCapacity(for: 1))
-        #expect(tracker.takeTimedOut(at: 10).map(\.request) == Array(requests[1...]))
+        #expect(tracker.takeTimedOut(at: MonotonicTime(10)).map(\.request) == Array(requests[1...]))
         #expect(tracker.bytes == 0 && tracker.count == 0)
     }
 
@@ -50,7 +50,7 @@ struct ProposalTrackerTests {
         for _ in 0..<100 {
             #expect(tracker.hasAdminCapacity)
             let payload = CommandCodec.encode(command(1), time: 0, client: [], request: tracker.newRequest())
-            tracker.add(payload, start: 0, timeout: 10, .admin { _ in })
+            tracker.add(payload, start: .zero, timeout: 10, .admin { _ in })
         }
         #expect(!tracker.hasAdminCapacity)
     }
@@ -69,14 +69,14 @@ struct ProposalTrackerTests {
         #expect(tracker.takeAll().count == 2)
         #expect(tracker.complete(three, .nothing) == nil)
         // A proposal that has been failed must not be proposed afterwards.
-        #expect(!tracker.takeBatch(at: 0).contains { $0.request == three })
+        #expect(!tracker.takeBatch(at: .zero).contains { $0.request == three })
     }
 
     @Test("A withdrawn proposal is dropped from its batch, or reported as proposed if the batch has left")
     mutating func withdrawnProposalIsDroppedFromBatch() {
         let requests = (0..<3).map { _ in add() }
         guard case .notYetProposed = tracker.withdraw(requests[1]) else { return #expect(Bool(false)) }
-        #expect(tracker.takeBatch(at: 0).map(\.request) == [requests[0], requests[2]])
+        #expect(tracker.takeBatch(at: .zero).map(\.request) == [requests[0], requests[2]])
         guard case .proposed = tracker.withdraw(requests[0]) else { return #expect(Bool(false)) }
         guard case .notPending = tracker.withdraw(requests[0]) else { return #expect(Bool(false)) }
         #expect(tracker.complete(requests[0], .nothing) == nil)
@@ -89,7 +89,7 @@ struct ProposalTrackerTests {
         func isNow(_ due: ProposalTracker.Schedule) -> Bool { if case .now = due { true } else { false } }
         for number in 0..<1024 where isNow(tracker.addToBatch(payload(UInt64(number)))) {
             now += 1
-            #expect(tracker.takeBatch(at: 0).count == 512)
+            #expect(tracker.takeBatch(at: .zero).count == 512)
         }
         #expect(now == 2)
         var scheduled = 0
@@ -100,7 +100,7 @@ struct ProposalTrackerTests {
         }
         #expect(scheduled == 0, "the task of the previous tick has not run yet")
         tracker.handleEndOfTick()
-        #expect(tracker.takeBatch(at: 0).count == 100)
+        #expect(tracker.takeBatch(at: .zero).count == 100)
         if case .endOfTick = tracker.addToBatch(payload(1)) { scheduled += 1 }
         #expect(scheduled == 1)
     }

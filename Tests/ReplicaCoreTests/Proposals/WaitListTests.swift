@@ -1,3 +1,4 @@
+import Codec
 import TestSupport
 import Testing
 
@@ -8,22 +9,22 @@ struct WaitListTests {
     @Test("A waiter is removed only once")
     func waiterIsRemovedOnce() {
         var list = WaitList<String>()
-        list.add(1, deadline: 5, "one")
+        list.add(1, deadline: MonotonicTime(5), "one")
         #expect(list.remove(2) == nil)
         #expect(list.remove(1) == "one")
         #expect(list.remove(1) == nil)
-        #expect(list.removeExpired(at: 100).isEmpty)
+        #expect(list.removeExpired(at: MonotonicTime(100)).isEmpty)
         #expect(Array(list.removeAll()).isEmpty)
     }
 
     @Test("Waiters expire at their deadlines, in order and not earlier")
     func waitersExpireAtDeadlineInOrder() {
         var list = WaitList<UInt64>()
-        for request: UInt64 in 1...10 { list.add(request, deadline: Int64(request) * 10, request) }
+        for request: UInt64 in 1...10 { list.add(request, deadline: MonotonicTime(Int64(request) * 10), request) }
         _ = list.remove(3)
-        #expect(list.removeExpired(at: 9).isEmpty)
-        #expect(list.removeExpired(at: 50) == [1, 2, 4, 5])
-        #expect(list.removeExpired(at: 50).isEmpty)
+        #expect(list.removeExpired(at: MonotonicTime(9)).isEmpty)
+        #expect(list.removeExpired(at: MonotonicTime(50)) == [1, 2, 4, 5])
+        #expect(list.removeExpired(at: MonotonicTime(50)).isEmpty)
         #expect(list.remove(4) == nil, "a late result finds no waiter")
         #expect(Array(list.removeAll()) == [6, 7, 8, 9, 10])
         #expect(list.count == 0)
@@ -37,7 +38,7 @@ struct WaitListTests {
         var next: UInt64 = 1
         for now in Int64(0)..<4000 {
             for _ in 0..<Int.random(in: 0...3, using: &generator) {
-                list.add(next, deadline: now + 50, next)
+                list.add(next, deadline: MonotonicTime(now + 50), next)
                 next += 1
             }
             for _ in 0..<Int.random(in: 0...3, using: &generator) {
@@ -45,7 +46,7 @@ struct WaitListTests {
                 if let waiter = list.remove(request) { removals[waiter, default: 0] += 1 }
             }
             if now % 7 == 0 {
-                for waiter in list.removeExpired(at: now) { removals[waiter, default: 0] += 1 }
+                for waiter in list.removeExpired(at: MonotonicTime(now)) { removals[waiter, default: 0] += 1 }
             }
         }
         for waiter in list.removeAll() { removals[waiter, default: 0] += 1 }

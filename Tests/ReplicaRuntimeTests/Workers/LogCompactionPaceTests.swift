@@ -1,3 +1,4 @@
+import Codec
 import Testing
 
 @testable import Workers
@@ -16,11 +17,11 @@ struct LogCompactionPaceTests {
         pace.recordAppend(bytes: 1000, allowance: 1000)
         for isLast in [false, true] {
             pace.recordAppend(bytes: 30, allowance: 1000)
-            #expect(pace.delay(at: 100) == 0 && pace.debt == 30)
+            #expect(pace.delay(at: MonotonicTime(100)) == 0 && pace.debt == 30)
             #expect(!pace.endsStep(freedBytes: 29, nanoseconds: .max, isLogIdle: false))
-            pace.recordStep(next: 500, isLast: isLast)
+            pace.recordStep(next: MonotonicTime(500), isLast: isLast)
         }
         pace.recordAppend(bytes: 30, allowance: 1000)
-        #expect(pace.delay(at: 100) == 400 && pace.debt == 0)
+        #expect(pace.delay(at: MonotonicTime(100)) == 400 && pace.debt == 0)
     }
 }

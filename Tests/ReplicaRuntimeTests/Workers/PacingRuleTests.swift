@@ -1,3 +1,4 @@
+import Codec
 import Testing
 
 @testable import Workers
@@ -5,7 +6,7 @@ import Testing
 @Suite("The pacing of background writes")
 struct PacingRuleTests {
     private var rule = PacingRule()
-    private var now: Int64 = 0
+    private var now = MonotonicTime.zero
 
     /// Returns the pause after the last of some slices, each of which follows a commit of this duration.
     @discardableResult

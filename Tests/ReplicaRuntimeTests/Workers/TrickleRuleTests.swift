@@ -1,3 +1,4 @@
+import Codec
 import Testing
 
 @testable import Workers
@@ -8,7 +9,7 @@ struct TrickleRuleTests {
     private func promptWrites(at seconds: [Int64]) -> [Int64] {
         var rule = TrickleRule()
         return seconds.filter { second in
-            rule.recordWrite(at: second * 1_000_000_000)
+            rule.recordWrite(at: MonotonicTime(second * 1_000_000_000))
             defer { rule.recordSmallFlush() }
             return !rule.isTrickling
         }

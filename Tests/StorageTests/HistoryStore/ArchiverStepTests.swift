@@ -61,7 +61,7 @@ private final class SteppedMember {
     @discardableResult
     func step() -> Bool {
         now += HistorySettings.second
-        archiver.step(at: ArchiverTime(monotonic: now, wall: now))
+        archiver.step(at: ArchiverTime(monotonic: MonotonicTime(now), wall: now))
         let started = queue.work
         queue.work = []
         for work in started { work.run() }
@@ -161,7 +161,7 @@ struct ArchiverStepTests {
         func restart(logEnd: UInt64, caughtUpAt index: UInt64, _ forgetting: Forgetting?) -> Shipper {
             let host = ArchiverHost(start: { _ in }, runCommand: { _, _, _ in }, report: { _ in })
             let shipper = Shipper(.command("ship"), HistorySettings(), directory: directory, identity: identity, host: host)
-            shipper.load(logEnd: logEnd, at: 0)
+            shipper.load(logEnd: logEnd, at: .zero)
             shipper.update(caughtUpAt: index, forgetting: forgetting)
             return shipper
         }
@@ -200,9 +200,9 @@ struct ArchiverStepTests {
 
     @Test func waitOfAnEntryIsNeverUnderstated() {
         var times = AppliedTimes()
-        for index in 1...5000 { times.record(UInt64(index), at: Int64(index)) }
-        #expect(times.wait(after: 0, at: 6000) == 5999 && times.wait(after: 5000, at: 6000) == 0)
-        #expect((3000..<4000).contains(times.wait(after: 2999, at: 6000)))
+        for index in 1...5000 { times.record(UInt64(index), at: MonotonicTime(Int64(index))) }
+        #expect(times.wait(after: 0, at: MonotonicTime(6000)) == 5999 && times.wait(after: 5000, at: MonotonicTime(6000)) == 0)
+        #expect((3000..<4000).contains(times.wait(after: 2999, at: MonotonicTime(6000))))
     }
 
     @Test("An archive volume that is mounted again receives what went to the mount point meanwhile")

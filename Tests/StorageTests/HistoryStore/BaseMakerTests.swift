@@ -71,8 +71,8 @@ struct BaseMakerTests {
             start: { $0.run() }, runCommand: { _, _, _ in }, freeze: { _ in frozen }, report: { events.append($0) })
         var maker = BaseMaker(directory, archive: nil, identity: Logs.identity, lock: StateFileLock(), host: host)
         FileSystem.$simulated.withValue(disk) {
-            maker.start(for: .archive, bytes: 2 * ShortDisk.roomBytes, at: 0)
-            _ = maker.collect(at: 0)
+            maker.start(for: .archive, bytes: 2 * ShortDisk.roomBytes, at: .zero)
+            _ = maker.collect(at: .zero)
         }
         withExtendedLifetime((temporary, fixture)) {}
         return events

@@ -1,3 +1,4 @@
+import Codec
 import History
 import Raft
 import Testing
@@ -18,13 +19,13 @@ private func segment(
     return HistoryItem(
         HistoryFile(kind, member: MemberID(1)), path: "log \(start)-\(end)",
         range: RetainedWindow(start: position(start), end: position(end)),
-        timeline: timeline, bytes: bytes, writtenAt: time)
+        timeline: timeline, bytes: bytes, writtenAt: MonotonicTime(time))
 }
 
 private func base(_ index: UInt64, bytes: Int = 10, timeline: UInt32 = 7) -> HistoryItem {
     HistoryItem(
         HistoryFile(.base(index: index), member: MemberID(1)), path: "base \(index)",
-        range: RetainedWindow(start: position(index), end: position(index)), timeline: timeline, bytes: bytes, writtenAt: 0)
+        range: RetainedWindow(start: position(index), end: position(index)), timeline: timeline, bytes: bytes, writtenAt: .zero)
 }
 
 private func contents(_ items: [HistoryItem], state: UInt64, timeline: UInt32 = 7) -> HistoryContents {
@@ -43,7 +44,7 @@ struct RetentionPolicyTests {
     private func removals(
         _ contents: HistoryContents, _ limit: HistoryBudget = budget(), now: Int64 = 0, shipping: HistoryContents.Shipping = .done
     ) -> [String] {
-        contents.removals(limit, retention: 100, now: now) { _ in shipping }.map(\.path)
+        contents.removals(limit, retention: 100, now: MonotonicTime(now)) { _ in shipping }.map(\.path)
     }
 
     @Test("The history gets a quarter of the space that would be free without it, and leaves 16 MiB")
@@ -84,7 +85,7 @@ struct RetentionPolicyTests {
     @Test("The log after the last base expires only once a newer base exists, but yields to the budget")
     func lastBaseAwaitsItsSuccessor() {
         func removals(_ items: [HistoryItem], _ limit: HistoryBudget = budget()) -> [String] {
-            contents(items, state: 30).removals(limit, retention: 100, awaitsBase: true, now: 1000) { _ in .done }.map(\.path)
+            contents(items, state: 30).removals(limit, retention: 100, awaitsBase: true, now: MonotonicTime(1000)) { _ in .done }.map(\.path)
         }
         let log = [segment(0, 10), segment(10, 20), segment(20, 30)]
         #expect(removals(log) == [])
@@ -131,7 +132,7 @@ struct RetentionPolicyTests {
         func kept(free: Int, own: Int = 0, at seconds: Int64) -> Int {
             let (free, history) = (free * megabyte, 100 * megabyte)
             let taken = space.record(
-                freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte, at: seconds * HistorySettings.second)
+                freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte, at: MonotonicTime(seconds * HistorySettings.second))
             return HistoryBudget(maxBytes: .max, freeBytes: free, historyBytes: history, recentlyTakenBytes: taken).keptBytes
                 / megabyte
         }
@@ -145,14 +146,14 @@ struct RetentionPolicyTests {
 
     @Test("A file time in the future counts as now")
     func futureTimeCountsAsNow() {
-        let time = ArchiverTime(monotonic: 500, wall: 9000)
-        #expect(time.monotonic(of: .max) == 500 && time.monotonic(of: 8900) == 400 && time.monotonic(of: .min) == -8500)
+        let time = ArchiverTime(monotonic: MonotonicTime(500), wall: 9000)
+        #expect([Int64.max, 8900, .min].map { time.monotonic(of: $0).nanoseconds } == [500, 400, -8500])
     }
 
     @Test("A base is needed without one in the newest window, and when the log after it is old or large")
     func baseIsNeededWhenMissingOrOld() {
         func needsBase(_ items: [HistoryItem], state: UInt64, now: Int64 = 0) -> Bool {
-            contents(items, state: state).needsBase(of: 10, budget(), retention: 100, now: now)
+            contents(items, state: state).needsBase(of: 10, budget(), retention: 100, now: MonotonicTime(now))
         }
         #expect(!needsBase([], state: 0) && !needsBase([segment(0, 10), segment(5, 20)], state: 20))
         #expect(needsBase([], state: 10), "after a restore or an upgrade")

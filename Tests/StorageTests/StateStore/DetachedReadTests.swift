@@ -18,7 +18,7 @@ struct DetachedReadTests {
         store = try MVCCFixture(directory.file("tree.db"))
     }
 
-    private func open(now: @escaping () -> Int64 = { 0 }, isRetained: Bool = false) throws -> RevisionReader {
+    private func open(now: @escaping () -> MonotonicTime = { .zero }, isRetained: Bool = false) throws -> RevisionReader {
         try store.openReader(now: now, isRetained: isRetained)
     }
 
@@ -49,7 +49,7 @@ struct DetachedReadTests {
                 try store.apply(commands.next(&random, current: store.model.current, compacted: store.model.compacted))
             }
         }
-        var now: Int64 = 0
+        var now = MonotonicTime.zero
         let file = try open {
             if random.chance(10) { #expect(throws: Never.self) { try change() } }
             now += Int64(random.below(3_000_000))

@@ -16,7 +16,7 @@ private final class Twins {
     let ordinary: StateFixture
     private(set) var model = MVCCStore(table: MemoryMVCCTable())
     private(set) var largeDeletions = 0
-    var clock: @Sendable () -> Int64 = { 0 }
+    var clock: @Sendable () -> MonotonicTime = { .zero }
     private let directory: TemporaryDirectory
     private var next: UInt64 = 1
 
@@ -212,7 +212,7 @@ struct LargeDeletionTests {
         let twins = try Twins()
         let time = Atomic<Int64>(0)
         let step = row.isSlow ? LargeDeletionLimit.maxReadNanoseconds / 100 : 1
-        twins.clock = { time.add(step, ordering: .relaxed).newValue }
+        twins.clock = { MonotonicTime(time.add(step, ordering: .relaxed).newValue) }
         try twins.apply(.grant(lease: 1, seconds: 5))
         try twins.apply(.operation(.txn(Txn(success: (0..<row.keys).map { put([$0], lease: 1) }))))
         let all = MVCCCommand.operation(.delete(DeleteRequest(KeyRange([0], .open))))

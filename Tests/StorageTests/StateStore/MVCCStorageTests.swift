@@ -39,7 +39,7 @@ final class MVCCFixture {
         #expect(revision == model.current)
     }
 
-    func openReader(now: @escaping () -> Int64 = { 0 }, isRetained: Bool = false) throws -> RevisionReader {
+    func openReader(now: @escaping () -> MonotonicTime = { .zero }, isRetained: Bool = false) throws -> RevisionReader {
         RevisionReader(
             try StateReader(path: path, as: .pooledReader), stateMachine.publishedBuffers, now: now,
             isRetained: { _ in isRetained })

@@ -75,7 +75,7 @@ final class StreamTests {
         #expect(try dump(file) == before)
         #expect(try source.read(4000, 9000) == Array(Files.read(file)[4000..<13000]))
         source.close()
-        fixture.store.limitFreeze(at: 0)
+        fixture.store.limitFreeze(at: .zero)
         #expect(savedFiles.isEmpty)
         #expect(try save().applied.index.value == lastIndex)
     }
@@ -184,11 +184,11 @@ final class StreamTests {
     @Test(arguments: [true, false])
     func idleStreamOrClosedDatabaseEndsTheTransfer(isIdle: Bool) throws {
         let source = try stream()
-        fixture.store.limitFreeze(at: 0)
+        fixture.store.limitFreeze(at: .zero)
         _ = try source.read(0, 1)
-        fixture.store.limitFreeze(at: 1_000_000_000_000)
+        fixture.store.limitFreeze(at: MonotonicTime(1_000_000_000_000))
         #expect(fixture.store.isFrozen)
-        if isIdle { fixture.store.limitFreeze(at: 2_000_000_000_000) } else { try fixture.close() }
+        if isIdle { fixture.store.limitFreeze(at: MonotonicTime(2_000_000_000_000)) } else { try fixture.close() }
         let error = try #require(throws: StorageError.self) { try source.read(0, 1) }
         #expect(error.description.contains("the transfer was aborted") && !fixture.store.isFrozen)
     }

@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import DequeModule
 
 /// Maps the digests of simple tokens to users. Only the client knows the token itself.
@@ -12,8 +13,7 @@ package struct SimpleTokenStore: Sendable {
         let password: AuthName?
         /// `Accounts.version` at login.
         let version: UInt64
-        /// Monotonic nanoseconds.
-        var expiration: Int64
+        var expiration: MonotonicTime
     }
 
     private var logins: [[UInt8]: Login] = [:]
@@ -29,14 +29,14 @@ package struct SimpleTokenStore: Sendable {
 
     var count: Int { logins.count }
 
-    mutating func add(_ user: V3User, digest: [UInt8], version: UInt64 = 0, at now: Int64) {
+    mutating func add(_ user: V3User, digest: [UInt8], version: UInt64 = 0, at now: MonotonicTime) {
         evict(at: now)
         digests.append(digest)
         logins[digest] = Login(user: user.name, password: user.password, version: version, expiration: now + timeToLive)
     }
 
     /// - Parameter version: That of `authStore`. A connection loop's copy may be older than the login, and then says nothing about it.
-    package mutating func user(_ digest: [UInt8], _ authStore: V3AuthStore, version: UInt64 = 0, at now: Int64) -> AuthName? {
+    package mutating func user(_ digest: [UInt8], _ authStore: V3AuthStore, version: UInt64 = 0, at now: MonotonicTime) -> AuthName? {
         guard let login = logins[digest], login.version <= version else { return nil }
         guard now < login.expiration, let user = authStore.user(login.user), user.password == login.password else {
             logins[digest] = nil
@@ -49,7 +49,7 @@ package struct SimpleTokenStore: Sendable {
     mutating func removeAll() { (logins, digests) = ([:], []) }
 
     /// Examines the next few tokens. Removes the expired ones and, if the store is full, the least recently used of them.
-    private mutating func evict(at now: Int64) {
+    private mutating func evict(at now: MonotonicTime) {
         let sample = digests.prefix(Self.sampleCount).map { (digest: $0, expiration: logins[$0]?.expiration ?? now) }
         let oldest = digests.count >= Self.maxLogins ? sample.min { $0.expiration < $1.expiration }?.digest : nil
         digests.removeFirst(sample.count)

@@ -10,7 +10,7 @@ final class ClockSteps: ReplicaComponent {
     private var appliedOffset: Int64
     /// The monotonic time at which the step in flight counts as lost.
     /// A step is relative to the applied one, so there is only one at a time.
-    private var pendingUntil = Int64.min
+    private var pendingUntil = MonotonicTime.min
     /// The last term in which this member has announced its clocks as the leader's.
     private var announcedTerm: Term?
 

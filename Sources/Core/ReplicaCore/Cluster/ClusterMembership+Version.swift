@@ -1,3 +1,4 @@
+import Codec
 import Members
 import Raft
 
@@ -10,10 +11,8 @@ extension ClusterMembership {
 
     /// Returns the version that the leader should propose now, if any.
     ///
-    /// - Parameters:
-    ///   - leadingSince: Monotonic nanoseconds, like `now`.
-    ///   - connected: The connected peers.
-    mutating func versionToPropose(leadingSince: Int64, at now: Int64, connected: some Collection<MemberID>) -> ClusterVersion? {
+    /// - Parameter connected: The connected peers.
+    mutating func versionToPropose(leadingSince: MonotonicTime, at now: MonotonicTime, connected: some Collection<MemberID>) -> ClusterVersion? {
         var members = active.map(\.id)
         if !members.contains(localID) { members.append(localID) }
         let versions = members.map { program(of: $0, connected: connected)?.etcdVersion }

@@ -34,7 +34,7 @@ struct ClusterMembership {
     /// Whether this member was removed from the cluster.
     var isRemoved = false
     /// The time at which this member last proposed its name and client URLs; nil if no such proposal is outstanding.
-    private var publishProposedAt: Int64?
+    private var publishProposedAt: MonotonicTime?
 
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     var clusterVersion: String
@@ -43,7 +43,7 @@ struct ClusterMembership {
     /// The program that each peer announced in its last accepted handshake.
     private(set) var programs: [MemberID: MemberProgram] = [:]
     /// The version proposal in flight, with its monotonic time.
-    var proposedVersion: (version: ClusterVersion, at: Int64)?
+    var proposedVersion: (version: ClusterVersion, at: MonotonicTime)?
 
     init(
         localID: MemberID, _ configuration: ReplicaConfiguration, _ all: [Member], clusterVersion: String,
@@ -166,9 +166,7 @@ struct ClusterMembership {
 
     /// Returns the changes that register this member: its own addition in a new cluster, and its name and client URLs if they are
     /// not yet published or have changed.
-    ///
-    /// - Parameter now: Monotonic nanoseconds.
-    mutating func selfRegistrationChanges(isSingleVoter: Bool, at now: Int64) -> [MembershipChange] {
+    mutating func selfRegistrationChanges(isSingleVoter: Bool, at now: MonotonicTime) -> [MembershipChange] {
         var changes: [MembershipChange] = []
         if isSingleVoter, !all.contains(where: { $0.id == localID }) {
             changes.append(.add(Member(id: localID, peerURLs: configuration.peerURLs)))
@@ -181,7 +179,7 @@ struct ClusterMembership {
     }
 
     /// Whether this member's publish proposal has timed out and must be repeated.
-    mutating func shouldRepublish(at now: Int64) -> Bool {
+    mutating func shouldRepublish(at now: MonotonicTime) -> Bool {
         guard let publishProposedAt, !isPublished, now - publishProposedAt > configuration.requestTimeoutNanoseconds else {
             return false
         }

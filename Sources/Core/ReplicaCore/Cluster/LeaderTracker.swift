@@ -1,3 +1,4 @@
+import Codec
 import Raft
 
 /// Tracks the current leader and when it became known, and classifies request timeouts.
@@ -6,16 +7,16 @@ struct LeaderTracker {
     /// The time at which the leader became known, in nanoseconds on the TTL clock.
     var since: Int64 = 0
     /// The same time on the monotonic clock.
-    var sinceMonotonic: Int64 = 0
+    var sinceMonotonic = MonotonicTime.zero
 
     /// Attributes a timeout to a leader change, a lost connection or neither, as etcd does.
     ///
     /// - Parameters:
-    ///   - start: The start of the request in monotonic nanoseconds, like `now`.
+    ///   - start: The start of the request.
     ///   - election: The election timeout in nanoseconds.
     ///   - connections: The nanoseconds for which each peer has been continuously connected.
     func timeoutReason(
-        since start: Int64, at now: Int64, localID: MemberID, election: Int64, configuration: Configuration,
+        since start: MonotonicTime, at now: MonotonicTime, localID: MemberID, election: Int64, configuration: Configuration,
         connections: [MemberID: Int64]
     ) -> Unavailable {
         guard current != .none else { return .timedOut }

@@ -46,7 +46,7 @@ final class Startup: ReplicaComponent {
     // MARK: Publishing this member
 
     /// Repeats a publish proposal that has timed out, and proposes a new cluster version if one is due.
-    func republishIfDue(at now: Int64) {
+    func republishIfDue(at now: MonotonicTime) {
         if hasCaughtUp, membership.state.shouldRepublish(at: now) { publishSelf() } else { decideClusterVersion() }
     }
 

@@ -1,3 +1,4 @@
+import Codec
 import Raft
 
 /// The cluster's alarms, and this member's quota.

@@ -1,9 +1,10 @@
+import Codec
 import Raft
 
 /// The size of the largest store that each member's disk allows, from which the quota is derived if the operator sets none.
 struct DiskCapacities {
-    private var reports: [MemberID: (bytes: UInt64, hasCap: Bool, time: Int64)] = [:]
-    private let start: Int64
+    private var reports: [MemberID: (bytes: UInt64, hasCap: Bool, time: MonotonicTime)] = [:]
+    private let start: MonotonicTime
 
     /// The low bits of a report tell that its sender has a cap. Release 1.1 rejects a further flag or field, and these bits change
     /// the quota that it derives by less than a page.
@@ -16,11 +17,10 @@ struct DiskCapacities {
         hasCap ? bytes | capMark : bytes & capMark == capMark ? bytes - 1 : bytes
     }
 
-    /// Times are monotonic nanoseconds.
-    init(at now: Int64) { start = now }
+    init(at now: MonotonicTime) { start = now }
 
     /// - Parameter capacity: 0 if it is unknown, which counts as large enough.
-    mutating func record(_ capacity: UInt64, of member: MemberID, at now: Int64) {
+    mutating func record(_ capacity: UInt64, of member: MemberID, at now: MonotonicTime) {
         reports[member] = (capacity > 0 ? capacity : .max, capacity & Self.capMark == Self.capMark, now)
     }
 
@@ -33,7 +33,7 @@ struct DiskCapacities {
     /// needed. Nil if they are no quorum.
     ///
     /// - Parameter time: A member that has been silent since then is down.
-    func quota(in configuration: Configuration, heardSince time: Int64) -> UInt64? {
+    func quota(in configuration: Configuration, heardSince time: MonotonicTime) -> UInt64? {
         let running = configuration.voters.map { reports[$0] ?? (bytes: .max, hasCap: false, time: start) }.filter {
             $0.time >= time
         }

@@ -34,9 +34,8 @@ final class DiskState {
     /// The faults that the threads have reported.
     private var stalls: [WrittenFile: WriteStall] = [:]
     private var lastLogged: Unavailable?
-    /// Monotonic nanoseconds.
-    private var lastFaultTime: Int64 = 0
-    private var nextBallastCheck: Int64 = 0
+    private var lastFaultTime = MonotonicTime.zero
+    private var nextBallastCheck = MonotonicTime.zero
 
     init(isQuarantined: Bool) { self.isQuarantined = isQuarantined }
 
@@ -58,9 +57,7 @@ final class DiskState {
 
     /// Returns the change to log, if any. A fault is logged at once, but recovery only after it has lasted, because a nearly full
     /// disk changes state several times a second.
-    ///
-    /// - Parameter now: Monotonic nanoseconds.
-    func changeToLog(at now: Int64) -> DiskStateChange? {
+    func changeToLog(at now: MonotonicTime) -> DiskStateChange? {
         if let fault {
             lastFaultTime = now
             // Catching up is the end of any other fault.
@@ -77,7 +74,7 @@ final class DiskState {
 
     /// Returns true periodically while the disk is writable. The caller then creates the ballast file, which allows a start on a
     /// full disk, if it is missing.
-    func shouldCheckBallast(at now: Int64) -> Bool {
+    func shouldCheckBallast(at now: MonotonicTime) -> Bool {
         guard !isStalled, now >= nextBallastCheck else { return false }
         nextBallastCheck = now + Self.settleNanoseconds
         return true

@@ -10,12 +10,11 @@ final class HealthMonitor: ReplicaComponent {
     private let startup: Startup
     private let alarms: Alarms
     private var check: HealthCheck
-    /// Monotonic nanoseconds.
-    private var lastTick: Int64
+    private var lastTick: MonotonicTime
     /// Until then, a write failure that has ended keeps the member out of service. A nearly full disk fails now and then.
-    private var failureSettles = Int64.min
+    private var failureSettles = MonotonicTime.min
     /// By then, the clients that were sent away have connected to the others.
-    private var clientsMoved = Int64.min
+    private var clientsMoved = MonotonicTime.min
     private var rejectsWrites = false
     private var wasStalled = false
 
@@ -53,7 +52,7 @@ final class HealthMonitor: ReplicaComponent {
         update()
     }
 
-    func tick(at now: Int64) {
+    func tick(at now: MonotonicTime) {
         guard now - lastTick >= Self.minTickNanoseconds else { return }
         let observed = HealthCheck.Observation(
             log: context.host.log.sampleLogDisk(), state: stateQueue.sampleStateDisk(), commit: raft.committed,

@@ -48,8 +48,8 @@ package protocol Cancellable {
 /// The clocks and the event loop. All times are nanoseconds.
 package protocol ReplicaTimers: AnyObject {
     /// From an arbitrary origin; never negative.
-    var monotonic: Int64 { get }
-    /// Like `monotonic`, but it also counts while the host is suspended.
+    var monotonic: MonotonicTime { get }
+    /// Like `monotonic`, but it also counts while the host is suspended, so the two must not be compared.
     var bootTime: Int64 { get }
     /// Since 1970 UTC. Read only at startup.
     var systemTime: Int64 { get }

@@ -1,4 +1,5 @@
 import Auth
+import Codec
 
 /// Tracks keep-alive and time-to-live requests that wait for the leader's response.
 struct LeaseForwarder {
@@ -26,7 +27,7 @@ struct LeaseForwarder {
 
     /// Returns the request's number.
     mutating func add(
-        _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?, deadline: Int64,
+        _ lease: Int64, renews: Bool, keys: LeaseKeyQuery.Selection?, deadline: MonotonicTime,
         _ completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
     ) -> UInt64 {
         lastNumber += 1
@@ -85,7 +86,7 @@ struct LeaseForwarder {
         return (lookup.now + lookup.next).compactMap { waitList.remove($0).map { Self.failure(of: $0, reason) } }
     }
 
-    mutating func failTimedOut(at now: Int64) -> [DeferredCallback] {
+    mutating func failTimedOut(at now: MonotonicTime) -> [DeferredCallback] {
         let expired = waitList.removeExpired(at: now)
         // A lookup can wait for a flush, and so outlast any number of requests.
         let queries = Set(expired.compactMap { request in request.keys.map { LeaseKeyQuery(lease: request.lease, $0) } })

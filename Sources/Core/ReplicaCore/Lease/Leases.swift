@@ -13,7 +13,7 @@ package final class Leases: ReplicaComponent {
     private var lessor: Lessor
     /// The requests of this member's clients that wait for the leader.
     private var forwarder: LeaseForwarder
-    private var retries = DueQueue<Int64>()
+    private var retries = DueQueue<MonotonicTime>()
     private var isRetryScheduled = false
     private var isSliceScheduled = false
 
@@ -175,7 +175,7 @@ package final class Leases: ReplicaComponent {
     }
 
     func failKeys(of query: LeaseKeyQuery, _ reason: Unavailable) { work.add(contentsOf: forwarder.failKeys(of: query, reason)) }
-    func failTimedOut(at now: Int64) { work.add(contentsOf: forwarder.failTimedOut(at: now)) }
+    func failTimedOut(at now: MonotonicTime) { work.add(contentsOf: forwarder.failTimedOut(at: now)) }
     func failAll(_ reason: Unavailable) { work.inSlices(forwarder.failAll(reason)) { [unowned work] in work.add($0) } }
 
     // MARK: Applied entries
@@ -206,12 +206,12 @@ package final class Leases: ReplicaComponent {
     func extendAll() { lessor.extendAll(from: timers.monotonic) }
 
     /// Starts the timers of all leases when this member becomes the leader.
-    private func startTimers(at now: Int64) {
+    private func startTimers(at now: MonotonicTime) {
         guard !lessor.isLeading, raft.isEstablishedLeader else { return }
         lessor.startLeading(at: now, grace: raft.electionTimeout)
     }
 
-    func maintain(at now: Int64) {
+    func maintain(at now: MonotonicTime) {
         guard raft.isEstablishedLeader else { return }
         startTimers(at: now)
         // Leases expire in the order of their times, which only a complete heap has.

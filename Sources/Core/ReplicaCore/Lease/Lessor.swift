@@ -1,3 +1,4 @@
+import Codec
 import HeapModule
 import MVCC
 import Raft
@@ -13,10 +14,10 @@ package typealias LeaseList = @Sendable () -> [Int64]
 /// expiry is a log entry, proposed only by a leader that a quorum has just confirmed.
 ///
 /// The leader also tracks its own log ahead of apply (`recordAppended`), because a follower may already have applied and
-/// acknowledged those entries. Times are monotonic nanoseconds, except on the lease clock (`LeaseCheckpoint`).
+/// acknowledged those entries. Times of type `Int64` are on the lease clock (`LeaseCheckpoint`).
 struct Lessor {
     private struct Due: Comparable {
-        let at: Int64
+        let at: MonotonicTime
         let id: Int64
 
         static func < (left: Due, right: Due) -> Bool { (left.at, left.id) < (right.at, right.id) }
@@ -38,13 +39,13 @@ struct Lessor {
     private var pendingRevokes: [Int64: Index] = [:]
 
     private struct Leadership {
-        let since: Int64
+        let since: MonotonicTime
         /// The lease clock at `since`.
         let clock: Int64
         let grace: Int64
-        var nextCheckpoint: Int64
+        var nextCheckpoint: MonotonicTime
         /// The time from which every lease has at least its full TTL.
-        var extendedAt: Int64?
+        var extendedAt: MonotonicTime?
 
         /// The lease's present timer, given the one that is stored for it.
         func timer(of lease: LeaseTable.Lease, stored: Timer?) -> Timer {
@@ -65,16 +66,16 @@ struct Lessor {
         }
 
         /// The lease clock at `time`, rounded down.
-        func clock(at time: Int64) -> Int64 { saturatingSum(clock, max(0, time - since) / Lessor.millisecond) }
+        func clock(at time: MonotonicTime) -> Int64 { saturatingSum(clock, max(0, time - since) / Lessor.millisecond) }
     }
 
     private struct Timer {
         /// The end that clients were promised. Time-to-live calls report it and checkpoints record it.
-        var promisedEnd: Int64
+        var promisedEnd: MonotonicTime
         /// The time of expiry: `promisedEnd`, or later during a grace period and after a renewal that was not acknowledged.
-        var end: Int64
+        var end: MonotonicTime
         /// The time of this lease's valid entry in `expiryHeap`. Other entries may exist, because an ID can be granted again.
-        var heapTime: Int64
+        var heapTime: MonotonicTime
         /// The index of the entry that last reset the checkpoint.
         var resetIndex: Index = 0
         /// Renewals between `beginRenewal` and `finishRenewal`. A new checkpoint meanwhile would make them start over.
@@ -98,7 +99,7 @@ struct Lessor {
 
     var list: LeaseList {
         { [applied, timers, leadership] in
-            applied.byID.elements.map { Due(at: leadership?.timer(of: $0.value, stored: timers[$0.id]).end ?? 0, id: $0.id) }
+            applied.byID.elements.map { Due(at: leadership?.timer(of: $0.value, stored: timers[$0.id]).end ?? .zero, id: $0.id) }
                 .sorted().map(\.id)
         }
     }
@@ -131,7 +132,7 @@ struct Lessor {
 
     // MARK: Applied entries
 
-    mutating func granted(_ lease: Int64, seconds ttl: Int64, at now: Int64) {
+    mutating func granted(_ lease: Int64, seconds ttl: Int64, at now: MonotonicTime) {
         applied[lease] = LeaseTable.Lease(seconds: ttl)
         guard isLeading else { return }
         let end = Self.end(ttl, from: now)
@@ -187,14 +188,14 @@ struct Lessor {
     ///
     /// - Parameter grace: extra time for clients to find the new leader. The lease clock runs during it, so repeated leader
     ///   changes cannot keep a lease with a checkpoint alive.
-    mutating func startLeading(at now: Int64, grace: Int64) {
+    mutating func startLeading(at now: MonotonicTime, grace: Int64) {
         guard !isLeading else { return }
         leadership = Leadership(since: now, clock: applied.clock, grace: grace, nextCheckpoint: now)
         rebuildHeap()
     }
 
     /// Gives every lease its full TTL again, after a period in which this leader rejected renewals.
-    mutating func extendAll(from now: Int64) { leadership?.extendedAt = now }
+    mutating func extendAll(from now: MonotonicTime) { leadership?.extendedAt = now }
 
     mutating func stopLeading() {
         leadership = nil
@@ -222,7 +223,7 @@ struct Lessor {
         }
     }
 
-    private static func end(_ seconds: Int64, from start: Int64) -> Int64 {
+    private static func end(_ seconds: Int64, from start: MonotonicTime) -> MonotonicTime {
         saturatingSum(start, saturatingProduct(seconds, second))
     }
 
@@ -231,7 +232,7 @@ struct Lessor {
     /// Defers the expiry of a lease while its renewal is confirmed. If it returns true, `finishRenewal` must follow.
     ///
     /// - Returns: false if the lease has no timer here or its time is over.
-    mutating func beginRenewal(_ lease: Int64, at now: Int64) -> Bool {
+    mutating func beginRenewal(_ lease: Int64, at now: MonotonicTime) -> Bool {
         guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease), timer.end > now else { return false }
         timer.end = max(timer.end, Self.end(ttl, from: now))
         timer.renewals += 1
@@ -240,7 +241,7 @@ struct Lessor {
     }
 
     /// The entry that must go into the log before the lease can be renewed; nil if it has no checkpoint.
-    func checkpointReset(of lease: Int64, at now: Int64) -> LeaseCheckpoint? {
+    func checkpointReset(of lease: Int64, at now: MonotonicTime) -> LeaseCheckpoint? {
         guard let leadership, timers[lease] != nil, pendingRevokes[lease] == nil else { return nil }
         guard withoutCheckpoint[lease] == nil else { return nil }
         return LeaseCheckpoint(clock: leadership.clock(at: now), deadlines: [lease: LeaseCheckpoint.reset])
@@ -253,7 +254,7 @@ struct Lessor {
     ///
     /// - Parameter committed: The commit index if a quorum has confirmed the leadership since `beginRenewal`, otherwise nil.
     /// - Returns: The response for the client, or nil if the renewal must not be acknowledged.
-    mutating func finishRenewal(_ lease: Int64, at now: Int64, committed: Index?) -> LeaseTime? {
+    mutating func finishRenewal(_ lease: Int64, at now: MonotonicTime, committed: Index?) -> LeaseTime? {
         guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease) else { return nil }
         defer { timers[lease] = timer }
         timer.renewals = max(0, timer.renewals - 1)
@@ -266,7 +267,7 @@ struct Lessor {
     }
 
     /// Nil if the lease has no timer here, or a revoke of it waits to be applied.
-    func time(_ lease: Int64, at now: Int64) -> LeaseTime? {
+    func time(_ lease: Int64, at now: MonotonicTime) -> LeaseTime? {
         guard let ttl = applied[lease]?.seconds, let timer = timer(of: lease), pendingRevokes[lease] == nil else { return nil }
         return LeaseTime(grantedSeconds: ttl, remainingSeconds: max(0, (timer.promisedEnd - now) / Self.second))
     }
@@ -274,7 +275,7 @@ struct Lessor {
     // MARK: Checkpoints and expiry
 
     /// The periodic checkpoint, if one is due: the lease clock, and deadlines for the leases that have none.
-    mutating func takeCheckpoint(at now: Int64) -> LeaseCheckpoint? {
+    mutating func takeCheckpoint(at now: MonotonicTime) -> LeaseCheckpoint? {
         guard let current = leadership, now >= current.nextCheckpoint, !timers.isEmpty else { return nil }
         leadership?.nextCheckpoint = saturatingSum(now, Self.checkpointInterval)
         var change = LeaseCheckpoint(clock: current.clock(at: now))
@@ -288,12 +289,12 @@ struct Lessor {
     }
 
     /// Whether a lease may have expired, which justifies confirming the leadership with a quorum.
-    func hasExpired(at now: Int64) -> Bool { expiryHeap.min.map { $0.at <= now } ?? false }
+    func hasExpired(at now: MonotonicTime) -> Bool { expiryHeap.min.map { $0.at <= now } ?? false }
 
     /// Returns the leases whose expiry should be proposed now. A lease is returned again only after `expiryRetryInterval`.
     ///
     /// Leases with a pending revoke are skipped: after a revoke and a grant of the same ID, the expiry would end the new lease.
-    mutating func takeExpired(at now: Int64, maxCount: Int) -> [Int64] {
+    mutating func takeExpired(at now: MonotonicTime, maxCount: Int) -> [Int64] {
         var due: [Int64] = []
         // Any number of renewed leases may come first.
         for _ in 0..<WorkSlice.count {
@@ -310,6 +311,10 @@ struct Lessor {
 }
 
 private func saturatingSum(_ left: Int64, _ right: Int64) -> Int64 { Int64(clamping: Int128(left) + Int128(right)) }
+
+private func saturatingSum(_ time: MonotonicTime, _ duration: Int64) -> MonotonicTime {
+    MonotonicTime(saturatingSum(time.nanoseconds, duration))
+}
 
 /// Zero for a negative `count`.
 private func saturatingProduct(_ count: Int64, _ unit: Int64) -> Int64 {

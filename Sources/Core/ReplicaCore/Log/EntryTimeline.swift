@@ -1,3 +1,4 @@
+import Codec
 import DequeModule
 import Raft
 
@@ -8,7 +9,7 @@ struct EntryTimeline {
     /// The indexes of each persist request in flight; nil for one without entries.
     private var unwritten = Deque<ClosedRange<Index>?>()
     private var commits = Deque<(indexes: ClosedRange<Index>, nanoseconds: Int64)>()
-    private var dispatches = Deque<(upTo: Index, time: Int64)>()
+    private var dispatches = Deque<(upTo: Index, time: MonotonicTime)>()
 
     /// A member that cannot apply keeps writing its log.
     private static let maxCommits = 256
@@ -24,12 +25,12 @@ struct EntryTimeline {
         }
     }
 
-    mutating func dispatch(upTo index: Index, at time: Int64) { dispatches.append((index, time)) }
+    mutating func dispatch(upTo index: Index, at time: MonotonicTime) { dispatches.append((index, time)) }
 
     /// The newest commit counts, because a truncation can replace an entry.
     func commitNanoseconds(of index: Index) -> Int64 { commits.last { $0.indexes.contains(index) }?.nanoseconds ?? 0 }
 
-    func dispatchTime(of index: Index) -> Int64? { dispatches.first { $0.upTo >= index }?.time }
+    func dispatchTime(of index: Index) -> MonotonicTime? { dispatches.first { $0.upTo >= index }?.time }
 
     mutating func discard(upTo index: Index) {
         while let first = commits.first, first.indexes.upperBound <= index { commits.removeFirst() }

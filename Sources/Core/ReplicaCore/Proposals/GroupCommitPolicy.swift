@@ -1,4 +1,6 @@
-/// Adaptive group commit: delays a batch of proposals briefly when more are expected. Times are monotonic nanoseconds.
+import Codec
+
+/// Adaptive group commit: delays a batch of proposals briefly when more are expected.
 ///
 /// Clients that receive their responses together send their next requests together, but not within one event-loop tick. If the
 /// first request were proposed at once, the others would queue behind its commit, and every member would pay for several small
@@ -9,10 +11,10 @@
 struct GroupCommitPolicy {
     /// The peak number of pending proposals since the last batch was proposed.
     private var expected = 0
-    private var proposedAt: Int64 = 0
+    private var proposedAt = MonotonicTime.zero
     /// The time since which no batch has been in flight.
-    private var completedAt: Int64?
-    private var delayedSince: Int64?
+    private var completedAt: MonotonicTime?
+    private var delayedSince: MonotonicTime?
     /// Grows after each wait that timed out, and shrinks after each wait that filled its batch.
     private var backoffExponent = 0
     /// The number of batches that will be proposed without any delay.
@@ -30,12 +32,12 @@ struct GroupCommitPolicy {
     var isDelaying: Bool { delayedSince != nil }
 
     /// Records that all proposed batches have completed.
-    mutating func recordCompletion(at now: Int64) { completedAt = completedAt ?? now }
+    mutating func recordCompletion(at now: MonotonicTime) { completedAt = completedAt ?? now }
 
     /// Returns the time until which the batch should wait for more proposals, or nil if it should be proposed now.
     ///
     /// - Parameter waiting: The number of pending proposals, including those of this batch.
-    mutating func delayDeadline(count: Int, bytes: Int, waiting: Int, isSingleVoter: Bool, at now: Int64) -> Int64? {
+    mutating func delayDeadline(count: Int, bytes: Int, waiting: Int, isSingleVoter: Bool, at now: MonotonicTime) -> MonotonicTime? {
         expected = max(expected, waiting)
         guard batchesToSkip == 0, expected >= Self.minExpected, count > 0 else { return nil }
         guard count < min(expected, isSingleVoter ? Self.fullBatch.countAlone : Self.fullBatch.count),
@@ -57,7 +59,7 @@ struct GroupCommitPolicy {
     }
 
     /// Records that a batch was proposed, for any reason.
-    mutating func recordProposal(waiting: Int, at now: Int64) {
+    mutating func recordProposal(waiting: Int, at now: MonotonicTime) {
         (expected, proposedAt, completedAt, delayedSince) = (waiting, now, nil, nil)
         batchesToSkip = max(0, batchesToSkip - 1)
     }

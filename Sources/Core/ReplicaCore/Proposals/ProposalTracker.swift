@@ -9,8 +9,7 @@ struct ProposalTracker {
     /// A write that a client of this member is waiting for.
     struct Pending {
         let request: UInt64
-        /// Monotonic nanoseconds.
-        let start: Int64
+        let start: MonotonicTime
         fileprivate let bytes: Int
         fileprivate let completion: Completion
         fileprivate let batchTime: BatchTime
@@ -20,7 +19,7 @@ struct ProposalTracker {
 
     /// The time at which a batch was proposed, shared by its requests.
     fileprivate final class BatchTime {
-        var proposed: Int64?
+        var proposed: MonotonicTime?
     }
 
     /// The completion handler of a proposal.
@@ -92,8 +91,7 @@ struct ProposalTracker {
     /// Each login with a simple token is such a request. Writes cannot take their capacity.
     var hasAdminCapacity: Bool { adminCount < max(maxPending, 64) && adminBytes < maxBytes }
 
-    /// Times are monotonic nanoseconds.
-    mutating func add(_ payload: EntryPayload, start: Int64, timeout: Int64, _ completion: Completion) {
+    mutating func add(_ payload: EntryPayload, start: MonotonicTime, timeout: Int64, _ completion: Completion) {
         let size = payload.size + Self.overhead
         bytes += size
         if case .admin = completion { (adminCount, adminBytes) = (adminCount + 1, adminBytes + size) }
@@ -121,7 +119,7 @@ struct ProposalTracker {
     mutating func handleEndOfTick() { isScheduled = false }
 
     /// Returns the time until which the batch waits for more proposals (see `GroupCommitPolicy`), or nil if it is due.
-    mutating func delayDeadline(isSingleVoter: Bool, at now: Int64) -> Int64? {
+    mutating func delayDeadline(isSingleVoter: Bool, at now: MonotonicTime) -> MonotonicTime? {
         policy.delayDeadline(
             count: batch.count, bytes: batchBytes, waiting: waitList.count, isSingleVoter: isSingleVoter, at: now)
     }
@@ -130,10 +128,10 @@ struct ProposalTracker {
     var isDelaying: Bool { policy.isDelaying }
 
     /// Call after `complete`.
-    mutating func recordCompletions(at now: Int64) { if waitList.count <= batch.count { policy.recordCompletion(at: now) } }
+    mutating func recordCompletions(at now: MonotonicTime) { if waitList.count <= batch.count { policy.recordCompletion(at: now) } }
 
     /// Removes and returns the current batch, which may be empty.
-    mutating func takeBatch(at now: Int64) -> [EntryPayload] {
+    mutating func takeBatch(at now: MonotonicTime) -> [EntryPayload] {
         let taken = exchange(&batch, with: [])
         batch.reserveCapacity(taken.count)
         batchBytes = 0
@@ -154,7 +152,7 @@ struct ProposalTracker {
 
     /// Completes the requests of `proposer`, which is this process, in a batch of applied entries.
     mutating func complete(
-        _ batch: AppliedBatch, of proposer: Proposer, _ timeline: EntryTimeline, at now: Int64,
+        _ batch: AppliedBatch, of proposer: Proposer, _ timeline: EntryTimeline, at now: MonotonicTime,
         into callbacks: inout [DeferredCallback]
     ) {
         let dispatched = timeline.dispatchTime(of: batch.upTo.index)
@@ -211,7 +209,7 @@ struct ProposalTracker {
     }
 
     /// Removes the proposals that have timed out. The caller fails each with `failure(of:_:)`.
-    mutating func takeTimedOut(at now: Int64) -> [Pending] { releaseCapacity(waitList.removeExpired(at: now)) }
+    mutating func takeTimedOut(at now: MonotonicTime) -> [Pending] { releaseCapacity(waitList.removeExpired(at: now)) }
 
     static func failure(of pending: Pending, _ reason: Unavailable) -> DeferredCallback {
         // A v3 client takes a disk-full error to mean that the write will never be applied, but this one still may be.

@@ -6,8 +6,7 @@ package final class Proposals: ReplicaComponent {
     private struct QueuedWrite {
         let payload: EntryPayload
         let addsData: Bool
-        /// Monotonic nanoseconds.
-        let start: Int64
+        let start: MonotonicTime
         let completion: ProposalTracker.Completion
     }
 
@@ -19,12 +18,12 @@ package final class Proposals: ReplicaComponent {
     private var queued = WaitList<QueuedWrite>()
     /// The number of queued writes for each `EntryPayload.path`.
     private var queuedPaths: [[UInt8]: Int] = [:]
-    /// When an entry was last applied or a flush last held writes back, in monotonic nanoseconds. A queued write's timeout starts
+    /// When an entry was last applied or a flush last held writes back. A queued write's timeout starts
     /// again each time, so that it outlasts an overload, but not the loss of the quorum.
-    private var lastProgress: Int64 = 0
-    /// Ends the delay of a batch, at `timerDue` in monotonic nanoseconds.
+    private var lastProgress = MonotonicTime.zero
+    /// Ends the delay of a batch, at `timerDue`.
     private var timer: (any Cancellable)?
-    private var timerDue: Int64?
+    private var timerDue: MonotonicTime?
     private var slowLines = LogLineBudget()
 
     init(_ context: ReplicaContext, _ pipeline: CommitPipeline) {
@@ -182,7 +181,7 @@ package final class Proposals: ReplicaComponent {
         if withdrawn == .proposed { work.perform { raft.step(.abandoned([request])) } }
     }
 
-    func failTimedOut(at now: Int64) {
+    func failTimedOut(at now: MonotonicTime) {
         if stateQueue.pendingBytesAllowed == 0, raft.leader != .none { lastProgress = now }
         if now - lastProgress >= context.requestTimeout {
             for write in queued.removeExpired(at: now) { failDequeued(write, .timedOut) }

@@ -1,3 +1,4 @@
+import Codec
 import DequeModule
 
 /// A set of pending requests with deadlines, each of which is removed exactly once. `Waiter` is the caller's state for a
@@ -5,7 +6,7 @@ import DequeModule
 struct WaitList<Waiter> {
     private struct Deadline {
         let request: UInt64
-        let time: Int64
+        let time: MonotonicTime
     }
 
     private var waiters: [UInt64: Waiter] = [:]
@@ -16,8 +17,8 @@ struct WaitList<Waiter> {
     /// In no particular order.
     var all: some Collection<Waiter> { waiters.values }
 
-    /// `deadline` is in the caller's time unit. A waiter does not expire before those that were added earlier.
-    mutating func add(_ request: UInt64, deadline: Int64, _ waiter: Waiter) {
+    /// A waiter does not expire before those that were added earlier.
+    mutating func add(_ request: UInt64, deadline: MonotonicTime, _ waiter: Waiter) {
         waiters[request] = waiter
         deadlines.append(Deadline(request: request, time: deadline))
     }
@@ -38,7 +39,7 @@ struct WaitList<Waiter> {
     }
 
     /// Removes and returns the waiters whose deadline has passed, at most one `WorkSlice` of them.
-    mutating func removeExpired(at now: Int64) -> [Waiter] {
+    mutating func removeExpired(at now: MonotonicTime) -> [Waiter] {
         var expired: [Waiter] = []
         // Also drop completed requests, so that the queue does not grow with the traffic.
         while expired.count < WorkSlice.count, let first = deadlines.first, first.time <= now || waiters[first.request] == nil {

@@ -18,8 +18,7 @@ package final class Reads: ReplicaComponent {
 
     private struct Waiter {
         let number: UInt64
-        /// Monotonic nanoseconds.
-        let start: Int64
+        let start: MonotonicTime
         let continuation: Continuation
 
         var timing: RequestTiming { RequestTiming(submitted: start, proposed: start) }
@@ -224,7 +223,7 @@ package final class Reads: ReplicaComponent {
         }
     }
 
-    func failTimedOut(at now: Int64) {
+    func failTimedOut(at now: MonotonicTime) {
         let late = waiters.removeExpired(at: now)
         guard !late.isEmpty else { return }
         let connections = network.connections

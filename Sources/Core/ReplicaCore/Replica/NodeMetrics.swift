@@ -11,8 +11,8 @@ final class NodeMetrics {
     var counters = ReplicaCounters()
     /// Snapshot transfers by peer. Entries of removed members remain until the process exits.
     var snapshots: [MemberID: PeerRecord.Snapshots] = [:]
-    /// The start time of each incoming snapshot by sender, in monotonic nanoseconds.
-    private var receiveStarts: [MemberID: Int64] = [:]
+    /// The start time of each incoming snapshot by sender.
+    private var receiveStarts: [MemberID: MonotonicTime] = [:]
 
     func count(_ batch: AppliedBatch) {
         for index in batch.results.indices {
@@ -41,14 +41,14 @@ final class NodeMetrics {
         snapshots[member] = peerMetrics
     }
 
-    func recordSnapshotReceiveStart(from member: MemberID, at now: Int64) {
+    func recordSnapshotReceiveStart(from member: MemberID, at now: MonotonicTime) {
         receiveStarts[member] = now
         snapshots[member, default: PeerRecord.Snapshots()].receiving = 1
     }
 
     /// Records that an incoming snapshot was verified, did not match its header or was incomplete. A snapshot that was never
     /// admitted is not counted.
-    func recordSnapshotReceived(from member: MemberID, at now: Int64, succeeded: Bool) {
+    func recordSnapshotReceived(from member: MemberID, at now: MonotonicTime, succeeded: Bool) {
         guard let start = receiveStarts.removeValue(forKey: member) else { return }
         var peerMetrics = snapshots[member] ?? PeerRecord.Snapshots()
         peerMetrics.receiving = 0

@@ -1,3 +1,4 @@
+import Codec
 import Raft
 import Replication
 
@@ -98,8 +99,8 @@ package final class RaftNode {
         return true
     }
 
-    /// Classifies the timeout of a request that began at `start`. Times are monotonic nanoseconds.
-    func timeoutReason(since start: Int64, at now: Int64, connections: [MemberID: Int64]) -> Unavailable {
+    /// Classifies the timeout of a request that began at `start`.
+    func timeoutReason(since start: MonotonicTime, at now: MonotonicTime, connections: [MemberID: Int64]) -> Unavailable {
         leaderTracker.timeoutReason(
             since: start, at: now, localID: id, election: electionTimeout, configuration: configuration, connections: connections)
     }

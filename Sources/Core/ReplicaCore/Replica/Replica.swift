@@ -137,7 +137,7 @@ package final class Replica: ReplicaComponent {
         }
     }
 
-    private func tick(at now: Int64) {
+    private func tick(at now: MonotonicTime) {
         health.tick(at: now)
         raft.step(.stateBytes(files.stateBytes))
         clockSteps.stepIfDue()

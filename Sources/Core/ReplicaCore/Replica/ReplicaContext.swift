@@ -75,5 +75,5 @@ extension ReplicaComponent {
 
 extension ReplicaTimers {
     /// The monotonic clock in the unit of the consensus core.
-    var monotonicMilliseconds: UInt64 { UInt64(max(monotonic, 0)) / 1_000_000 }
+    var monotonicMilliseconds: UInt64 { UInt64(max(monotonic.nanoseconds, 0)) / 1_000_000 }
 }

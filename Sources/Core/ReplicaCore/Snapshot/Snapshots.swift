@@ -17,8 +17,8 @@ package final class Snapshots: ReplicaComponent {
     private static let initialBackoff = Backoff(from: .seconds(1), to: .seconds(60), retriesAtOnce: true)
     /// For the members that have rejected a snapshot.
     private var backoffs: [MemberID: Backoff] = [:]
-    /// The failures that are not yet reported to the machine, each with its due time in monotonic nanoseconds.
-    private var delayedReports: [MemberID: (position: LogPosition, until: Int64)] = [:]
+    /// The failures that are not yet reported to the machine, each with its due time.
+    private var delayedReports: [MemberID: (position: LogPosition, until: MonotonicTime)] = [:]
     /// Verified snapshots in arrival order. `PeerLinks` admits one at a time, and the machine decides on each immediately.
     private var offers: [SnapshotCopy] = []
     weak var quarantine: Quarantine?
@@ -80,7 +80,7 @@ package final class Snapshots: ReplicaComponent {
     }
 
     /// Reports the failures whose backoff has ended to the machine, which then tries again.
-    func reportDueFailures(at now: Int64) {
+    func reportDueFailures(at now: MonotonicTime) {
         for (member, report) in delayedReports.sorted(by: { $0.key < $1.key }) where report.until <= now {
             delayedReports[member] = nil
             raft.step(.snapshotSent(member, report.position, succeeded: false))

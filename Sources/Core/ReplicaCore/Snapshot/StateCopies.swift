@@ -1,3 +1,4 @@
+import Codec
 import Raft
 
 /// Makes copies of the state database in the order that `BackupScheduler` sets: backups for clients and snapshots for members.
@@ -87,7 +88,7 @@ package final class StateCopies: ReplicaComponent {
         }
     }
 
-    private func finish(since start: Int64, _ body: () -> Void) {
+    private func finish(since start: MonotonicTime, _ body: () -> Void) {
         let nanoseconds = UInt64(max(0, timers.monotonic - start))
         metrics.counters.copies.record(nanoseconds: nanoseconds)
         work.perform {

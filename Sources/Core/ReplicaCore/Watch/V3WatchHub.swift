@@ -1,3 +1,4 @@
+import Codec
 import DequeModule
 import MVCC
 
@@ -41,13 +42,13 @@ final class V3Watcher {
     fileprivate(set) var hasBeenSynced = false
     /// While unsynced, the first revision that was not sent. While synced, the revision at which it became synced.
     var next: Int64
-    /// The time of the last event or progress notification, in monotonic nanoseconds.
-    var lastNotifiedAt: Int64
+    /// The time of the last event or progress notification.
+    var lastNotifiedAt: MonotonicTime
     /// The approximate size of the pieces of a large revision that the sink holds for it.
     fileprivate(set) var heldBytes = 0
     var pin: WatchPins.Pin?
 
-    fileprivate init(_ options: MVCCWatch, of stream: MVCCWatchStream, number: UInt64, next: Int64, at now: Int64) {
+    fileprivate init(_ options: MVCCWatch, of stream: MVCCWatchStream, number: UInt64, next: Int64, at now: MonotonicTime) {
         (self.options, self.stream, self.number, self.next, lastNotifiedAt) = (options, stream, number, next, now)
     }
 
@@ -156,7 +157,7 @@ final class V3WatchHub: ReplicaComponent {
     // MARK: Sinks
 
     /// Returns false if there are events and the stream does not accept them.
-    func send(_ events: [SharedMVCCEvent], to watcher: V3Watcher, at now: Int64) -> Bool {
+    func send(_ events: [SharedMVCCEvent], to watcher: V3Watcher, at now: MonotonicTime) -> Bool {
         if events.isEmpty { return true }
         guard watcher.stream.acceptsEvents else { return false }
         watcher.lastNotifiedAt = now

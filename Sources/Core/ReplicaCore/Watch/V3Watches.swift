@@ -12,7 +12,7 @@ package final class V3Watches: ReplicaComponent {
     private var lastNumber: UInt64 = 0
     /// The streams that have asked for progress and may still be waiting for it.
     private var awaitingProgress: Set<UInt64> = []
-    private var lastProgressScan: Int64 = 0
+    private var lastProgressScan = MonotonicTime.zero
     private var isTickQueued = false
 
     /// The events of a job are sorted in one step. A revision is never split.
@@ -187,7 +187,7 @@ package final class V3Watches: ReplicaComponent {
 
     // MARK: Progress
 
-    func tick(at now: Int64) {
+    func tick(at now: MonotonicTime) {
         if isTickQueued { return }
         isTickQueued = true
         submit { [self] in
@@ -218,7 +218,7 @@ package final class V3Watches: ReplicaComponent {
         stream.sink?.progress(watch: nil, revision: current)
     }
 
-    private func notifyIdleWatchers(at now: Int64) {
+    private func notifyIdleWatchers(at now: MonotonicTime) {
         let (interval, current) = (context.configuration.watchProgressNanoseconds, hub.revisions.current)
         guard hub.counts.wantingProgress > 0, now - lastProgressScan >= interval / 8 else { return }
         lastProgressScan = now

@@ -92,7 +92,7 @@ final class WatchCatchUp: ReplicaComponent {
         lanes = lanes.map { _ in Lane() }
     }
 
-    func releasePins(at now: Int64) {
+    func releasePins(at now: MonotonicTime) {
         pins.releaseUnused(in: stateQueue, isServerBusy: lanes.contains { $0.reading != nil || !$0.waiting.isEmpty }, at: now)
     }
 

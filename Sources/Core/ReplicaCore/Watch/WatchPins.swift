@@ -1,14 +1,16 @@
+import Codec
+
 /// Keeps the history for watchers that have just become unsynced. etcd would have buffered their events, so a compaction that
 /// follows at once must not cancel them.
 struct WatchPins {
-    /// Shared by the watchers that fell behind at about the same time. Times are monotonic nanoseconds.
+    /// Shared by the watchers that fell behind at about the same time.
     final class Pin {
         /// The compaction revision that applies to its watchers; nil once the pin has expired.
         fileprivate(set) var revision: Int64?
-        fileprivate let createdAt: Int64
-        var usedAt: Int64
+        fileprivate let createdAt: MonotonicTime
+        var usedAt: MonotonicTime
 
-        fileprivate init(_ revision: Int64, at now: Int64) { (self.revision, createdAt, usedAt) = (revision, now, now) }
+        fileprivate init(_ revision: Int64, at now: MonotonicTime) { (self.revision, createdAt, usedAt) = (revision, now, now) }
     }
 
     private var pins: [Pin] = []
@@ -18,7 +20,7 @@ struct WatchPins {
     private static let idleNanoseconds: Int64 = 3_000_000_000
     private static let lifetimeNanoseconds: Int64 = 60_000_000_000
 
-    mutating func pin(_ revision: Int64, in state: any StateQueue, at now: Int64) -> Pin {
+    mutating func pin(_ revision: Int64, in state: any StateQueue, at now: MonotonicTime) -> Pin {
         if let last = pins.last, last.revision ?? .max <= revision, now - last.createdAt < Self.sharingNanoseconds { return last }
         state.holdRevision(revision)
         let pin = Pin(revision, at: now)
@@ -29,7 +31,7 @@ struct WatchPins {
     /// Releases the pins that have expired or that no watcher refers to.
     ///
     /// - Parameter isServerBusy: Whether watchers may be waiting for the server, so that none counts as idle.
-    mutating func releaseUnused(in state: any StateQueue, isServerBusy: Bool, at now: Int64) {
+    mutating func releaseUnused(in state: any StateQueue, isServerBusy: Bool, at now: MonotonicTime) {
         for index in pins.indices.reversed() {
             if isServerBusy { pins[index].usedAt = now }
             let hasExpired =

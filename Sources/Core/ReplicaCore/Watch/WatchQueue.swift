@@ -1,3 +1,4 @@
+import Codec
 import DequeModule
 import Fairness
 
@@ -9,10 +10,10 @@ final class WatchQueue: ReplicaComponent {
     let context: ReplicaContext
     /// The nanoseconds for which the running job has waited.
     private(set) var delay: Int64 = 0
-    private let jobs = WorkQueue<(body: () -> Void, bytes: Int, submittedAt: Int64)>()
+    private let jobs = WorkQueue<(body: () -> Void, bytes: Int, submittedAt: MonotonicTime)>()
     private let steps = WorkQueue<() -> Bool>()
     private var queuedBytes = 0
-    private var slice: (start: Int64, cost: Int) = (0, 0)
+    private var slice: (start: MonotonicTime, cost: Int) = (.zero, 0)
     private var isRunning = false
     private var isPaused = false
 

@@ -1,5 +1,6 @@
 import Auth
 import Background
+import Codec
 import HTTPTransport
 import MVCC
 import NIOCore

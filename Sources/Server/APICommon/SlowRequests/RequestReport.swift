@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import MVCC
 import NIOCore
 import SwiftProtobuf
@@ -22,8 +23,8 @@ package final class RequestReport {
 
     package let method: String
     package private(set) var trace: RequestTrace
-    /// The time at which the result existed, in monotonic nanoseconds.
-    let ready: Int64
+    /// The time at which the result existed.
+    let ready: MonotonicTime
     package var error: String?
     /// Whether `trace` has every step of the request.
     var hasStages = true
@@ -35,7 +36,7 @@ package final class RequestReport {
     /// Nil once the report is finished.
     private var log: SlowRequestLog?
 
-    package init(method: String, _ trace: RequestTrace, ready: Int64, address: [UInt8], user: AuthName?, log: SlowRequestLog) {
+    package init(method: String, _ trace: RequestTrace, ready: MonotonicTime, address: [UInt8], user: AuthName?, log: SlowRequestLog) {
         (self.method, self.trace, self.ready, self.address, userName, self.log) = (method, trace, ready, address, user, log)
     }
 

@@ -1,10 +1,11 @@
+import Codec
 import MVCC
 import ReplicaCore
 import ReplicaRuntime
 
-/// The notes that are taken on every request, in case it turns out to be slow. Times are monotonic nanoseconds.
+/// The notes that are taken on every request, in case it turns out to be slow.
 package struct RequestTrace {
-    package let start: Int64
+    package let start: MonotonicTime
     /// The decoded request of the KV service.
     package var operation: Operation?
     package var isReadOnly = false
@@ -21,9 +22,9 @@ package struct RequestTrace {
     private(set) var execution: Int64 = 0
     /// The time between chunks, in which the previous one was encoded and sent.
     private var betweenChunks: Int64 = 0
-    private var lastStep: (end: Int64, hasResult: Bool)?
+    private var lastStep: (end: MonotonicTime, hasResult: Bool)?
 
-    package init(start: Int64 = WallClock.monotonic) { self.start = start }
+    package init(start: MonotonicTime = WallClock.monotonic) { self.start = start }
 
     /// Whether the apply thread has produced a result, which may be a rejection.
     var hasResult: Bool { lastStep?.hasResult ?? false }
@@ -47,8 +48,8 @@ package struct RequestTrace {
     /// The duration that etcd compares with `--warning-apply-duration`: all of a read, but of a write only its execution.
     ///
     /// - Parameter ready: The time at which the response existed.
-    func applyDuration(ready: Int64) -> Int64 { isReadOnly ? ready - start : execution }
+    func applyDuration(ready: MonotonicTime) -> Int64 { isReadOnly ? ready - start : execution }
 
     /// The time spent on encoding and sending the response, if it existed at `ready` and had left at `end`.
-    package func send(ready: Int64, end: Int64) -> Int64 { betweenChunks + end - (lastStep?.end ?? ready) }
+    package func send(ready: MonotonicTime, end: MonotonicTime) -> Int64 { betweenChunks + (end - (lastStep?.end ?? ready)) }
 }

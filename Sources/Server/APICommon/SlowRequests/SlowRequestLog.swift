@@ -1,3 +1,4 @@
+import Codec
 import GoCompat
 import ReplicaCore
 import ReplicaRuntime
@@ -38,7 +39,7 @@ package final class SlowRequestLog {
         self.write = write
     }
 
-    package func isSlow(_ trace: RequestTrace, at now: Int64) -> Bool {
+    package func isSlow(_ trace: RequestTrace, at now: MonotonicTime) -> Bool {
         now - trace.start > thresholds.unaryNanoseconds || trace.applyDuration(ready: now) > thresholds.applyNanoseconds
     }
 
@@ -84,7 +85,7 @@ package final class SlowRequestLog {
         }
     }
 
-    private func write(_ entry: ZapEntry, endingWithDetailsOf report: RequestReport, at end: Int64) {
+    private func write(_ entry: ZapEntry, endingWithDetailsOf report: RequestReport, at end: MonotonicTime) {
         var entry = entry
         entry.add("user", report.user)
         if let error = report.error { entry.add("error", error) }

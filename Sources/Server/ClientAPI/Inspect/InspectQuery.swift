@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import FoundationEssentials
 import History
 import InspectProto

@@ -1,3 +1,4 @@
+import Codec
 import NIOCore
 import ReplicaCore
 
@@ -7,7 +8,7 @@ final class LoopTimers: ReplicaTimers {
 
     init(_ loop: any EventLoop) { self.loop = loop }
 
-    var monotonic: Int64 { WallClock.monotonic }
+    var monotonic: MonotonicTime { WallClock.monotonic }
     var bootTime: Int64 { WallClock.bootTime }
     var systemTime: Int64 { WallClock.systemTime }
 

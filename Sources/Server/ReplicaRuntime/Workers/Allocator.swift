@@ -1,3 +1,4 @@
+import Codec
 import Glibc
 import NIOConcurrencyHelpers
 
@@ -49,8 +50,8 @@ package enum Allocator {
         nextTrim.withLockedValue { $0 = start + max(5_000_000_000, 1000 * (WallClock.monotonic - start)) }
     }
 
-    private static let sparePagesDeadline = NIOLockedValueBox<Int64?>(nil)
-    private static let nextTrim = NIOLockedValueBox<Int64>(0)
+    private static let sparePagesDeadline = NIOLockedValueBox<MonotonicTime?>(nil)
+    private static let nextTrim = NIOLockedValueBox<MonotonicTime>(.zero)
     private static let usualSpareBytes: CInt = 256 << 10
 
     // int mallopt(int param, int value), with M_TRIM_THRESHOLD and M_MMAP_THRESHOLD (man 3 mallopt).

@@ -1,4 +1,5 @@
 import Background
+import Codec
 import Glibc
 import History
 import HistoryStore
@@ -43,7 +44,7 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     package let writer: HistoryWriter
     private let archiver: Archiver
-    private var deletionStalledSince: Int64?
+    private var deletionStalledSince: MonotonicTime?
     private let volume: String
     private let shared = Shared()
     private let published = Mutex(ArchiverStatus())
@@ -136,7 +137,7 @@ package final class ArchiveWorker: @unchecked Sendable {
         while !archiver.isDrained, WallClock.monotonic < deadline { step(shared.inbox.takeAll(timeoutMilliseconds: 50)) }
         archiver.finishShutdown()
         // A cancelled command must be killed before the process exits. A copy to a hanging file system cannot be waited for.
-        shared.workEnded.wait(deadline: WallClock.monotonic + HistorySettings.second) {
+        shared.workEnded.wait(deadline: WallClock.monotonic.nanoseconds + HistorySettings.second) {
             shared.running.load(ordering: .relaxed) == 0
         }
         stopped.wake()
@@ -160,7 +161,7 @@ package final class ArchiveWorker: @unchecked Sendable {
     /// The free space that a stalled deletion may need: the size of the store, and half of it again if that is mostly keys.
     ///
     /// At the quota, the second figure costs the whole history. It counts only once the first has not helped.
-    private func bytesNeededForDeletion(at now: Int64) -> Int {
+    private func bytesNeededForDeletion(at now: MonotonicTime) -> Int {
         let isStalled = shared.freezer.withLock { $0 }?.flushWorker?.isDeletionStalled == true
         deletionStalledSince = isStalled ? deletionStalledSince ?? now : nil
         guard let since = deletionStalledSince else { return 0 }

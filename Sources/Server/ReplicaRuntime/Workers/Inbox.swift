@@ -1,4 +1,5 @@
 import Background
+import Codec
 
 /// A queue with one consumer thread, which takes all queued items at once. Batches therefore grow with the consumer's latency,
 /// without a timer or tuning.
@@ -28,9 +29,8 @@ final class Inbox<Item>: @unchecked Sendable {
         takeAll(deadline: timeoutMilliseconds.map { WallClock.monotonic + Int64($0) * 1_000_000 })
     }
 
-    /// - Parameter deadline: Monotonic nanoseconds.
-    func takeAll(deadline: Int64?) -> [Item] {
-        changed.wait(deadline: deadline) { !items.isEmpty || isWoken }
+    func takeAll(deadline: MonotonicTime?) -> [Item] {
+        changed.wait(deadline: deadline?.nanoseconds) { !items.isEmpty || isWoken }
         return changed.withLock {
             isWoken = false
             return exchange(&items, with: [])

@@ -1,4 +1,5 @@
 import Background
+import Codec
 import Glibc
 import Repair
 import StateStore
@@ -135,15 +136,15 @@ package final class Scrubber: Sendable {
 
     /// A frozen file cannot shrink, so the pass ends when an operator asks for that.
     private static func pace(_ cancellation: CancellationToken, yieldingTo waiters: VacuumWaiters) {
-        let resumed = Atomic(WallClock.monotonic)
+        let resumed = Atomic(WallClock.monotonic.nanoseconds)
         cancellation.throttle { [weak cancellation] in
             if !waiters.isEmpty { cancellation?.cancel() }
-            sleep(afterWorkSince: resumed.load(ordering: .relaxed))
-            resumed.store(WallClock.monotonic, ordering: .relaxed)
+            sleep(afterWorkSince: MonotonicTime(resumed.load(ordering: .relaxed)))
+            resumed.store(WallClock.monotonic.nanoseconds, ordering: .relaxed)
         }
     }
 
-    private static func sleep(afterWorkSince start: Int64) {
+    private static func sleep(afterWorkSince start: MonotonicTime) {
         usleep(UInt32(clamping: min((WallClock.monotonic - start) * sleepFactor / 1000, 100_000)))
     }
 

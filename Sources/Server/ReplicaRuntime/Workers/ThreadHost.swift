@@ -28,7 +28,7 @@ final class ThreadHost: WorkerHost, Sendable {
     func start(_ worker: ApplyWorker) -> WorkerThread {
         WorkerThread(name: "apply") { [self] in
             let signal = FlushSignal(environment.directory)
-            var nextPoll = Int64.min
+            var nextPoll = MonotonicTime.min
             // Steps keep coming for as long as there is something to flush.
             run(applyInbox, nil) { (items) throws(StorageError) in
                 guard monotonic >= nextPoll else { return try worker.step(items) }
@@ -62,7 +62,7 @@ final class ThreadHost: WorkerHost, Sendable {
 
     // MARK: WorkerHost
 
-    var monotonic: Int64 { WallClock.monotonic }
+    var monotonic: MonotonicTime { WallClock.monotonic }
     var systemTime: Int64 { WallClock.systemTime }
 
     func submit(toLog item: LogWriter.Item) { logInbox.submit(item) }

@@ -1,4 +1,5 @@
 import Background
+import Codec
 import Glibc
 import NIOCore
 import ReplicaCore
@@ -108,7 +109,7 @@ final class V2ScanWorker: @unchecked Sendable {
     private func waitForFileSlot(_ listing: V2Listing) {
         guard files.load(ordering: .relaxed) >= Self.maxFiles else { return }
         isWaitingForFileSlot.store(true, ordering: .relaxed)
-        fileSlotChanged.wait(deadline: listing.deadline) {
+        fileSlotChanged.wait(deadline: listing.deadline.nanoseconds) {
             files.load(ordering: .relaxed) < Self.maxFiles || listing.cancellation.isCancelled
         }
         isWaitingForFileSlot.store(false, ordering: .relaxed)

@@ -1,3 +1,4 @@
+import Codec
 import Glibc
 import NIOConcurrencyHelpers
 import StorageFiles

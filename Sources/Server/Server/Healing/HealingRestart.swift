@@ -1,3 +1,4 @@
+import Codec
 import Logging
 import Repair
 import ReplicaRuntime

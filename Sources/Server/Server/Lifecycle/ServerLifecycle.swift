@@ -1,6 +1,7 @@
 import APICommon
 import Background
 import ClientAPI
+import Codec
 import Discovery
 import GRPCTransport
 import Glibc
@@ -541,7 +542,7 @@ final class ServerLifecycle: @unchecked Sendable {
         // For `Type=notify-reload` (sd_notify(3)); other types ignore it. A server that is still starting must not report READY
         // after a reload.
         let isReady = isReady.load(ordering: .relaxed)
-        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(WallClock.monotonic / 1000)") }
+        if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(WallClock.monotonic.nanoseconds / 1000)") }
         let log = Logger(label: "etcdmain")
         log.notice("received hangup signal, reloading...")
         // Lines logged so far belong in the old file.

@@ -35,7 +35,7 @@ package final class ArchiveMailbox: Sendable {
 /// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped only for files that exist,
 /// so members that disagree about it cause a duplicate or a delay, never a gap. See docs/architecture/history.md.
 struct ArchivePeers {
-    private var peers: [(member: MemberID, report: ArchiveReport, heardAt: Int64)] = []
+    private var peers: [(member: MemberID, report: ArchiveReport, heardAt: MonotonicTime)] = []
     /// The members whose files are not in this member's directory, although its path is the same.
     var separate: [MemberID] = []
     /// The last index at which a peer's state was in doubt. Everyone archives it, so that `ArchiveVote` has a majority.
@@ -46,7 +46,7 @@ struct ArchivePeers {
 
     var isEmpty: Bool { peers.isEmpty }
 
-    mutating func update(_ incoming: ArchiveMailbox.Incoming, destination: UInt64, index: UInt64, at now: Int64) {
+    mutating func update(_ incoming: ArchiveMailbox.Incoming, destination: UInt64, index: UInt64, at now: MonotonicTime) {
         for (member, state) in incoming {
             peers.removeAll { $0.member == member }
             guard let report = state.archives.first(where: { $0.destination == destination }) else { continue }
@@ -56,7 +56,7 @@ struct ArchivePeers {
 
     func isDisputed(_ item: HistoryItem) -> Bool { disputedIndex.map { item.start <= $0 } ?? false }
 
-    func hasArchiver(before member: MemberID, at now: Int64) -> Bool {
+    func hasArchiver(before member: MemberID, at now: MonotonicTime) -> Bool {
         peers.contains {
             $0.member < member && $0.report.isAvailable && now - $0.heardAt < Self.maxSilence && !separate.contains($0.member)
         }

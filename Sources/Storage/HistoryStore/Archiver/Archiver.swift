@@ -1,3 +1,4 @@
+import Codec
 import History
 import Raft
 import StateStore
@@ -38,12 +39,12 @@ package final class Archiver {
     private let foundingMark: String
     private var isLoaded = false
     private var isStopping = false
-    /// When the retention of the removed segments ends, in monotonic nanoseconds.
-    private var removedRetentionEnd = Int64.min
+    /// When the retention of the removed segments ends.
+    private var removedRetentionEnd = MonotonicTime.min
     private var hasReportedMissingBase = false
     private var storedShortages: [HistoryShortage]?
     /// When an interruption of the recording was last reported, and whether its end has not been.
-    private var reportedInterruption: (at: Int64, isOpen: Bool)?
+    private var reportedInterruption: (at: MonotonicTime, isOpen: Bool)?
     /// While the member is under suspicion, it makes no base snapshot and archives nothing.
     package var isSuspended = false
     /// For any thread.
@@ -111,7 +112,7 @@ package final class Archiver {
 
     /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a restart.
     /// A full one need not wait for the next flush to get its key index.
-    private func mustEnd(_ open: HistoryItem, at now: Int64) -> Bool {
+    private func mustEnd(_ open: HistoryItem, at now: MonotonicTime) -> Bool {
         let maxBytes = min(budget.allowedBytes, budget.limits(isArchiving: settings.isArchiving).segmentBytes)
         return now - open.createdAt >= settings.segmentSpan || open.bytes > maxBytes
             || inventory.contents.segments.last?.file != open.file
@@ -135,7 +136,7 @@ package final class Archiver {
     }
 
     /// On a nearly full disk recording may stop and resume with each flush, so at most one gap a minute is logged.
-    private func reportInterruption(_ progress: HistoryWriter.Progress, at now: Int64) {
+    private func reportInterruption(_ progress: HistoryWriter.Progress, at now: MonotonicTime) {
         if progress.interruptions > status.gaps, let (index, error) = progress.lastInterruption,
             reportedInterruption.map({ now - $0.at >= 60 * HistorySettings.second }) ?? true
         {
@@ -148,7 +149,7 @@ package final class Archiver {
         }
     }
 
-    private func applyRetention(_ progress: HistoryWriter.Progress, at now: Int64, neededBytes: Int) {
+    private func applyRetention(_ progress: HistoryWriter.Progress, at now: MonotonicTime, neededBytes: Int) {
         let free = FileOperations.freeBytes(volume)
         let otherOwnBytes = otherOwnBytes
         let capacity = FileOperations.volumeBytes(volume).map(SpaceBudget.capacityBytes) ?? .max
@@ -171,7 +172,7 @@ package final class Archiver {
         status.isLimitedBySize = now < removedRetentionEnd
     }
 
-    private func shipping(at now: Int64) -> (HistoryItem) -> HistoryContents.Shipping {
+    private func shipping(at now: MonotonicTime) -> (HistoryItem) -> HistoryContents.Shipping {
         let peerWait = shippers.contains(where: \.hasPeers) ? settings.maxPeerWait : 0
         let maxWait = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
         return { [shippers] item in

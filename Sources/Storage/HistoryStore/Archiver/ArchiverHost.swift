@@ -1,3 +1,4 @@
+import Codec
 import StateStore
 import StorageFiles
 import Synchronization
@@ -22,17 +23,17 @@ package struct ArchiverHost {
     ) { (self.start, self.runCommand, self.freeze, self.report) = (start, runCommand, freeze, report) }
 }
 
-/// The clocks at one step of the archiver, in nanoseconds.
+/// The clocks at one step of the archiver.
 package struct ArchiverTime: Sendable {
-    package let monotonic: Int64
-    /// Since 1970 UTC.
+    package let monotonic: MonotonicTime
+    /// Nanoseconds since 1970 UTC.
     package let wall: Int64
 
-    package init(monotonic: Int64, wall: Int64) { (self.monotonic, self.wall) = (monotonic, wall) }
+    package init(monotonic: MonotonicTime, wall: Int64) { (self.monotonic, self.wall) = (monotonic, wall) }
 
     /// Converts a past time. One in the future counts as now, so that a wrong clock cannot keep a file forever.
-    func monotonic(of past: Int64) -> Int64 { monotonic - max(0, wall - max(0, past)) }
-    func wall(of past: Int64) -> Int64 { wall - (monotonic - past) }
+    func monotonic(of past: Int64) -> MonotonicTime { monotonic - max(0, wall - max(0, past)) }
+    func wall(of past: MonotonicTime) -> Int64 { wall - (monotonic - past) }
 }
 
 /// Work that may take long or hang, and that therefore runs apart from the archiver's steps.

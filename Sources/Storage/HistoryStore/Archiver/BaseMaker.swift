@@ -27,7 +27,7 @@ struct BaseMaker {
         let job: ArchiverJob<Copy>
         let purpose: Purpose
         let bytes: Int
-        let startedAt: Int64
+        let startedAt: MonotonicTime
     }
 
     /// A base snapshot up to this size is compacted. That holds back checkpoints, so a larger one is streamed.
@@ -47,12 +47,11 @@ struct BaseMaker {
     private var running: Running?
     private var backoff = Backoff(from: .seconds(1), to: .seconds(600))
     /// The earliest start of the next copy, in monotonic nanoseconds.
-    private var notBefore = Int64.min
+    private var notBefore = MonotonicTime.min
     /// A finished base snapshot of `Purpose.archive`.
     private(set) var staged: HistoryItem?
     private(set) var failures: UInt64 = 0
-    /// Monotonic nanoseconds.
-    private(set) var lastMadeAt: Int64?
+    private(set) var lastMadeAt: MonotonicTime?
 
     init(_ directory: DataDirectory, archive: String?, identity: Identity, lock: StateFileLock, host: ArchiverHost) {
         (stateDatabase, history, self.identity, self.lock, self.host) = (
@@ -75,12 +74,12 @@ struct BaseMaker {
         bytes > Self.maxCompactedBytes ? max(bytes, FileOperations.size(stateDatabase) ?? 0) : bytes
     }
 
-    func mayStart(at now: Int64) -> Bool { running == nil && staged == nil && now >= notBefore }
+    func mayStart(at now: MonotonicTime) -> Bool { running == nil && staged == nil && now >= notBefore }
 
     /// Removes what a crash has left in the data directory.
     func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
 
-    mutating func start(for purpose: Purpose, bytes: Int, at now: Int64) {
+    mutating func start(for purpose: Purpose, bytes: Int, at now: MonotonicTime) {
         // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
         // snapshots and, in the end, writes. The factor leaves room for its compressed copy, or a snapshot.
         let isShort =
@@ -132,7 +131,7 @@ struct BaseMaker {
     /// Gives up the space that is no longer allowed.
     ///
     /// - Parameter isSpaceNeeded: Whether the member lacks free space for its other work.
-    mutating func enforce(_ budget: HistoryBudget, isSpaceNeeded: Bool, at now: Int64) {
+    mutating func enforce(_ budget: HistoryBudget, isSpaceNeeded: Bool, at now: MonotonicTime) {
         if reservedBytes > budget.allowedBytes { cancel() }
         guard isArchivePathLocal, isSpaceNeeded else { return }
         cancel()
@@ -142,14 +141,14 @@ struct BaseMaker {
 
     /// Returns the seconds until the next attempt.
     @discardableResult
-    private mutating func backOff(at now: Int64) -> Int64 {
+    private mutating func backOff(at now: MonotonicTime) -> Int64 {
         let seconds = backoff.recordFailure().components.seconds
         notBefore = now + seconds * HistorySettings.second
         return seconds
     }
 
     /// Collects a finished copy. Returns it if it belongs to the history.
-    mutating func collect(at now: Int64) -> HistoryItem? {
+    mutating func collect(at now: MonotonicTime) -> HistoryItem? {
         guard let finished = running, let result = finished.job.result else { return nil }
         running = nil
         do throws(StorageError) {

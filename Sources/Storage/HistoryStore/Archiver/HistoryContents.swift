@@ -1,3 +1,4 @@
+import Codec
 import History
 import StateStore
 import StorageFiles
@@ -11,14 +12,14 @@ package struct HistoryItem: Equatable, Sendable {
     /// `Timeline.number`. If the file's own is unassigned, this becomes the number that follows it.
     package var timeline: UInt32
     package let bytes: Int
-    /// When this member wrote it last, in monotonic nanoseconds. The times of entries come from the leader's clock and may be wrong.
-    package let writtenAt: Int64
+    /// When this member wrote it last. The times of entries come from the leader's clock and may be wrong.
+    package let writtenAt: MonotonicTime
     /// When this member began to write it, if known; otherwise `writtenAt`.
-    package let createdAt: Int64
+    package let createdAt: MonotonicTime
 
     package init(
-        _ file: HistoryFile, path: String, range: RetainedWindow, timeline: UInt32, bytes: Int, writtenAt: Int64,
-        createdAt: Int64? = nil
+        _ file: HistoryFile, path: String, range: RetainedWindow, timeline: UInt32, bytes: Int, writtenAt: MonotonicTime,
+        createdAt: MonotonicTime? = nil
     ) {
         (self.file, self.path, self.range, self.timeline, self.bytes) = (file, path, range, timeline, bytes)
         (self.writtenAt, self.createdAt) = (writtenAt, createdAt ?? writtenAt)
@@ -95,7 +96,7 @@ package struct HistoryContents: Sendable {
     func endOfWindow(with item: HistoryItem) -> UInt64 { segments.reduce(item.end) { $1.start <= $0 ? max($0, $1.end) : $0 } }
 
     /// Whether the present state cannot be rebuilt from the files, or soon could not.
-    package func needsBase(of baseBytes: Int, _ budget: HistoryBudget, retention: Int64, now: Int64) -> Bool {
+    package func needsBase(of baseBytes: Int, _ budget: HistoryBudget, retention: Int64, now: MonotonicTime) -> Bool {
         let start = window().start.index
         // The empty state before the first entry serves as a base.
         let base = bases.last?.start ?? 0
@@ -122,7 +123,7 @@ package struct HistoryContents: Sendable {
     ///   - awaitsBase: Whether a new base snapshot can be made. The last one and its log then expire only once that exists,
     ///     because after a long downtime all of it is too old, and nothing would be left to rebuild the state from.
     package func removals(
-        _ budget: HistoryBudget, otherBytes: Int = 0, retention: Int64, awaitsBase: Bool = false, now: Int64,
+        _ budget: HistoryBudget, otherBytes: Int = 0, retention: Int64, awaitsBase: Bool = false, now: MonotonicTime,
         shipping: (HistoryItem) -> Shipping
     )
         -> [HistoryItem]

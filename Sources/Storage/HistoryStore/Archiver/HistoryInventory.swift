@@ -1,3 +1,4 @@
+import Codec
 import History
 import Raft
 import StateStore
@@ -8,10 +9,10 @@ struct HistoryInventory {
     /// A file that has yet to be closed or read.
     private struct Unread {
         var file: HistoryFile
-        let foundAt: Int64
+        let foundAt: MonotonicTime
         /// Nil unless this process wrote the file.
-        let createdAt: Int64?
-        var notBefore = Int64.min
+        let createdAt: MonotonicTime?
+        var notBefore = MonotonicTime.min
     }
 
     /// The directory is listed only to notice what other programs have removed.
@@ -30,7 +31,7 @@ struct HistoryInventory {
     private(set) var failures: UInt64 = 0
     private var unread: [Unread] = []
     private var isListingFailing = false
-    private var listedAt: Int64?
+    private var listedAt: MonotonicTime?
 
     init(_ writer: HistoryWriter, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
         (self.writer, self.logEnd, self.report) = (writer, logEnd, report)
@@ -148,7 +149,7 @@ struct HistoryInventory {
 
     /// Removes what `HistoryContents.removals` selects, and returns it.
     mutating func applyRetention(
-        _ budget: HistoryBudget, reservedBytes: Int, retention: Int64, awaitsBase: Bool, now: Int64,
+        _ budget: HistoryBudget, reservedBytes: Int, retention: Int64, awaitsBase: Bool, now: MonotonicTime,
         shipping: (HistoryItem) -> HistoryContents.Shipping
     ) -> [HistoryItem] {
         let isOverBudget = bytes + reservedBytes > budget.keptBytes
@@ -180,7 +181,7 @@ struct HistoryInventory {
 }
 
 extension HistoryItem {
-    fileprivate init(_ header: SegmentHeader, path: String, writtenAt: Int64, createdAt: Int64?) {
+    fileprivate init(_ header: SegmentHeader, path: String, writtenAt: MonotonicTime, createdAt: MonotonicTime?) {
         self.init(
             header.file, path: path, range: RetainedWindow(start: header.start.position, end: header.end.position),
             timeline: header.timeline.number, bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt, createdAt: createdAt)

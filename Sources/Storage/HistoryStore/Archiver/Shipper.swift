@@ -41,7 +41,7 @@ final class Shipper {
     private var running: [Running] = []
     private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
     /// The earliest start of the next delivery, in monotonic nanoseconds.
-    private var notBefore = Int64.min
+    private var notBefore = MonotonicTime.min
     private var status: ArchiverStatus.Destination
     /// Whether the gap that retention is making has been counted.
     private var isDropping = false
@@ -49,7 +49,7 @@ final class Shipper {
     /// The check of the directory at the start, so that a failure does not wait for the first segment.
     private var probe: ArchiverJob<Void>?
     /// When the probe or the copy of a segment began, or was last reported as hanging.
-    private var waitingSince: Int64 = 0
+    private var waitingSince = MonotonicTime.zero
 
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
@@ -109,7 +109,7 @@ final class Shipper {
     /// Whether the file has yet to be delivered.
     func awaits(_ item: HistoryItem) -> Bool { progress.lacks(item) && !(isWithholding && item.isErased(by: forgetting)) }
 
-    func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: Int64) {
+    func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: MonotonicTime) {
         peers.update(reports, destination: destinationHash, index: index, at: now)
     }
 
@@ -118,7 +118,7 @@ final class Shipper {
     var isRunning: Bool { !running.isEmpty }
 
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
-    func load(logEnd: UInt64, at now: Int64) {
+    func load(logEnd: UInt64, at now: MonotonicTime) {
         logEndAtStart = logEnd
         let stored = ArchiveProgress(path: progressPath, key: progressKey)
         if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
@@ -131,7 +131,7 @@ final class Shipper {
     private var isNew: Bool { progress.end == 0 && progress.base == 0 }
 
     /// Reports a failed probe, and a volume that hangs. A command has a timeout of its own.
-    private func checkDirectory(at now: Int64) {
+    private func checkDirectory(at now: MonotonicTime) {
         guard case .directory(let archive) = destination else { return }
         func report(_ error: StorageError) {
             status.failures += 1
@@ -322,7 +322,7 @@ final class Shipper {
         host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))
     }
 
-    func status(_ contents: HistoryContents, staged: HistoryItem?, at now: Int64) -> ArchiverStatus.Destination {
+    func status(_ contents: HistoryContents, staged: HistoryItem?, at now: MonotonicTime) -> ArchiverStatus.Destination {
         var status = status
         (status.index, status.time, status.isRestorable) = (progress.end, progress.endTime, progress.isRestorable)
         status.baseIndex = progress.base

@@ -1,3 +1,4 @@
+import Codec
 import Glibc
 import SQLite
 import StorageFiles
@@ -105,8 +106,7 @@ final class FrozenStates {
     private struct Entry {
         let file: FrozenFile
         weak var reader: FrozenState?
-        /// In monotonic nanoseconds.
-        var lastUse: Int64?
+        var lastUse: MonotonicTime?
     }
 
     private var entries: [Entry] = []
@@ -149,7 +149,7 @@ final class FrozenStates {
         if overwrites >= 256 { enforceSpaceLimit() }
     }
 
-    fileprivate func enforceIdleLimit(at now: Int64) {
+    fileprivate func enforceIdleLimit(at now: MonotonicTime) {
         thaw { entry in
             if entry.file.isUsed.exchange(false, ordering: .relaxed) { entry.lastUse = now }
             guard let lastUse = entry.lastUse, now - lastUse > Self.maxIdleSeconds * 1_000_000_000 else { return nil }
@@ -201,9 +201,7 @@ extension StateWriter {
     package func thaw(because reason: String) { frozen.thaw(because: reason) }
 
     /// Ends the frozen states that are no longer read, or whose saved pages take too much space. Call it at least once a second.
-    ///
-    /// - Parameter now: Monotonic nanoseconds.
-    package func limitFreeze(at now: Int64) {
+    package func limitFreeze(at now: MonotonicTime) {
         frozen.enforceIdleLimit(at: now)
         frozen.enforceSpaceLimit()
     }

@@ -1,3 +1,4 @@
+import Codec
 import MVCC
 import SQLite
 import StorageFiles

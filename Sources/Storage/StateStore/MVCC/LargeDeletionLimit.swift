@@ -1,13 +1,13 @@
+import Codec
 import MVCC
 
 /// Decides which deletions are left to the flush as a `RangeTombstone`. Members may decide differently; see `LargeDeletion`.
 package struct LargeDeletionLimit: Sendable {
     /// A deletion of this size is always large.
     let size: RangeLimit
-    let now: @Sendable () -> Int64
+    let now: @Sendable () -> MonotonicTime
 
-    /// - Parameter now: A monotonic clock in nanoseconds.
-    package init(_ size: RangeLimit, now: @escaping @Sendable () -> Int64 = { 0 }) { (self.size, self.now) = (size, now) }
+    package init(_ size: RangeLimit, now: @escaping @Sendable () -> MonotonicTime = { .zero }) { (self.size, self.now) = (size, now) }
 
     /// A deletion of this size is large if the buffer is crowded, or reading its keys takes `maxReadNanoseconds`.
     var reducedSize: RangeLimit { RangeLimit(keys: size.keys / 64 + 1, bytes: size.bytes / 64 + 1) }

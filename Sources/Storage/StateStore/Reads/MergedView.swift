@@ -1,3 +1,4 @@
+import Codec
 import MVCC
 import StorageFiles
 
@@ -11,14 +12,14 @@ final class MergedView: MVCCView {
     private let buffers: BufferSnapshot
     private let rows: MVCCReader
     private let stored: MVCCCounters
-    private let clock: (() -> Int64)?
-    private let deadline: Int64
+    private let clock: (() -> MonotonicTime)?
+    private let deadline: MonotonicTime
     private(set) var counts = BucketCounts()
 
     /// - Parameters:
     ///   - stored: The counters in the transaction, which has reached `buffers.storedRevision`.
     ///   - deadline: The time of `clock` from which the view yields.
-    init(_ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, clock: (() -> Int64)? = nil, deadline: Int64 = 0) {
+    init(_ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, clock: (() -> MonotonicTime)? = nil, deadline: MonotonicTime = .zero) {
         self.buffers = buffers
         self.rows = rows
         self.stored = stored

@@ -10,12 +10,12 @@ import V2Store
 package final class RevisionReader {
     private struct Transaction {
         let stored: MVCCCounters
-        let start: Int64
+        let start: MonotonicTime
     }
 
     private let reader: StateReader
     private let rows: MVCCReader
-    private let now: () -> Int64
+    private let now: () -> MonotonicTime
     private let isRetained: (Int64) -> Bool
     private var transaction: Transaction?
     private let published: PublishedBuffers
@@ -26,10 +26,9 @@ package final class RevisionReader {
 
     /// - Parameters:
     ///   - published: The write buffers of the state machine that writes the file.
-    ///   - now: A monotonic clock in nanoseconds.
     ///   - isRetained: Whether the writer has so far deleted no row that a compacted revision needs.
     package init(
-        _ reader: StateReader, _ published: PublishedBuffers, now: @escaping () -> Int64, isRetained: @escaping (Int64) -> Bool
+        _ reader: StateReader, _ published: PublishedBuffers, now: @escaping () -> MonotonicTime, isRetained: @escaping (Int64) -> Bool
     ) {
         self.reader = reader
         rows = reader.mvcc

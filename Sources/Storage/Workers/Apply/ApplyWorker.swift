@@ -64,11 +64,11 @@ package final class ApplyWorker: @unchecked Sendable {
     private let outbox: ApplyOutbox
     private let settings: WorkerSettings
     private let host: any WorkerHost
-    /// The time of the oldest change in the active write buffer, in monotonic nanoseconds.
-    private var bufferingSince: Int64?
+    /// The time of the oldest change in the active write buffer.
+    private var bufferingSince: MonotonicTime?
     private var bufferedDeletions = 0
     private var trickle = TrickleRule()
-    private var lastFlushAt: Int64 = 0
+    private var lastFlushAt = MonotonicTime.zero
     /// The size by which the outcomes that are not posted yet exceed their entries.
     private var loadedBytes = 0
     /// The time for which the loop has requested the next expiry slice.

@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import MVCC
 import ReplicaCore
 import StateStore
@@ -39,10 +40,10 @@ package struct V2Listing: Sendable {
     package var isWithoutFile = false
     /// Cancelled when the client disconnects.
     package var cancellation = CancellationToken()
-    /// Monotonic nanoseconds. A listing that has not started by then times out.
-    package var deadline: Int64
+    /// A listing that has not started by then times out.
+    package var deadline: MonotonicTime
 
-    package init(_ request: V2Read, deadline: Int64) {
+    package init(_ request: V2Read, deadline: MonotonicTime) {
         number = request.number
         path = request.path
         isRecursive = request.isRecursive

@@ -1,4 +1,5 @@
 import Auth
+import Codec
 import History
 import MVCC
 import Raft
@@ -55,7 +56,7 @@ final class StateQueries {
 
     /// Listings that exceeded the budget, and until when not to try them on this thread: a failed attempt uses up the whole
     /// budget.
-    private var tooLarge: [ListingKey: Int64] = [:]
+    private var tooLarge: [ListingKey: MonotonicTime] = [:]
     private static let maxTooLargeEntries = 256
     private static let tooLargeNanoseconds: Int64 = 10_000_000_000
 
@@ -81,7 +82,7 @@ final class StateQueries {
     var hasWaiters: Bool { !flushWaiters.isEmpty }
 
     /// Queries cause no more flushes than a light load does, however many of them arrive.
-    func awaitsFlush(lastFlushAt: Int64) -> Bool {
+    func awaitsFlush(lastFlushAt: MonotonicTime) -> Bool {
         flushWaiters.contains { index, waiter in
             guard index > stateMachine.flushed.index else { return false }
             switch waiter {

@@ -1,5 +1,6 @@
-/// Tells a person's few writes, which are flushed at once, from a steady trickle, whose writes share a flush. Times are monotonic
-/// nanoseconds.
+import Codec
+
+/// Tells a person's few writes, which are flushed at once, from a steady trickle, whose writes share a flush.
 ///
 /// However small it is, a flush costs five syncs and rewrites a dozen pages. The log has already made its changes durable, so only
 /// a `sqlite3` shell gains from an early one.
@@ -9,11 +10,11 @@ struct TrickleRule {
     static let promptFlushes = 10
 
     private var remaining = TrickleRule.promptFlushes
-    private(set) var lastWrite: Int64 = 0
+    private(set) var lastWrite = MonotonicTime.zero
 
     var isTrickling: Bool { remaining == 0 }
 
-    mutating func recordWrite(at now: Int64) {
+    mutating func recordWrite(at now: MonotonicTime) {
         if now - lastWrite >= Self.pause { remaining = Self.promptFlushes }
         lastWrite = now
     }

@@ -1,3 +1,4 @@
+import Codec
 import ReplicaCore
 import Synchronization
 
@@ -6,8 +7,8 @@ package final class CompactionReport: Sendable {
     private struct State {
         /// The last compaction revision that needs no log line.
         var finished: Int64
-        /// The start of the compaction in progress, in monotonic nanoseconds.
-        var start: Int64?
+        /// The start of the compaction in progress.
+        var start: MonotonicTime?
         /// The compaction revision at that start and now.
         var revisions: (first: Int64, last: Int64) = (0, 0)
         var deletedRows: UInt64 = 0
@@ -22,7 +23,7 @@ package final class CompactionReport: Sendable {
     var isOvertaken: Bool { state.withLock { $0.revisions.first != $0.revisions.last } }
 
     /// Records one step of the compaction at `revision`, which began at `start`.
-    func recordStep(of revision: Int64, since start: Int64, deletedRows: Int, isLast: Bool, host: any WorkerHost) {
+    func recordStep(of revision: Int64, since start: MonotonicTime, deletedRows: Int, isLast: Bool, host: any WorkerHost) {
         state.withLock { state in
             state.deletedRows += UInt64(deletedRows)
             guard revision > state.finished else { return }

@@ -44,10 +44,10 @@ package final class FlushWorker: @unchecked Sendable {
     }
 
     private var phase = Phase.ready
-    /// When maintenance is due unless an item arrives first, in monotonic nanoseconds.
-    private var idleWorkAt: Int64 = 0
+    /// When maintenance is due unless an item arrives first.
+    private var idleWorkAt = MonotonicTime.zero
     /// The time of the first attempt to write the latest buffer.
-    private var writeStart: Int64 = 0
+    private var writeStart = MonotonicTime.zero
     /// The items that have arrived and are not done.
     private var queue = Deque<Item>()
     package let revisionPins = RevisionPins()

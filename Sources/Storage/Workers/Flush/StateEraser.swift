@@ -1,3 +1,4 @@
+import Codec
 import ReplicaCore
 import StateStore
 import StorageFiles
@@ -25,9 +26,8 @@ package final class StateEraser: @unchecked Sendable {
     /// The compaction whose rows must be deleted before the current pass; nil if no pass is wanted.
     private var compacted: Int64?
     private var pass: ErasurePass?
-    /// Monotonic nanoseconds.
-    private var lastProgress: Int64 = 0
-    private var notBefore = Int64.min
+    private var lastProgress = MonotonicTime.zero
+    private var notBefore = MonotonicTime.min
 
     private static let retryNanoseconds: Int64 = 250_000_000
     private static let clientTimeoutNanoseconds: Int64 = 30_000_000_000

@@ -1,3 +1,4 @@
+import Codec
 import Synchronization
 
 /// The requests that wait for the flush thread to reclaim space: defragmentations and physical compactions.
@@ -5,8 +6,8 @@ import Synchronization
 /// They bypass that thread's inbox, where they would wait behind a write that a full disk has stalled. Callable from any thread.
 package final class VacuumWaiters: Sendable {
     struct Waiter: Sendable {
-        /// In monotonic nanoseconds. It applies once the compaction at `compacted` is complete.
-        let deadline: Int64
+        /// Applies once the compaction at `compacted` is complete.
+        let deadline: MonotonicTime
         let compacted: Int64
         let done: @Sendable () -> Void
     }
@@ -18,7 +19,7 @@ package final class VacuumWaiters: Sendable {
 
     package var isEmpty: Bool { waiters.withLock { $0.isEmpty } }
 
-    func add(compacted: Int64, at now: Int64, done: @escaping @Sendable () -> Void) {
+    func add(compacted: Int64, at now: MonotonicTime, done: @escaping @Sendable () -> Void) {
         let waiter = Waiter(deadline: now + Self.maxWaitNanoseconds, compacted: compacted, done: done)
         waiters.withLock { $0.append(waiter) }
     }

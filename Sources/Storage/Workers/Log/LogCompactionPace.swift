@@ -1,4 +1,6 @@
-/// Sizes the steps of a log compaction, which run between commits. Times are monotonic nanoseconds.
+import Codec
+
+/// Sizes the steps of a log compaction, which run between commits.
 ///
 /// Under load a step frees about twice what was appended since the last one. Half of its pages are then reused before a checkpoint
 /// writes them; freeing many at once would leave that checkpoint hundreds of scattered pages. Old entries may have left the kernel's
@@ -8,7 +10,7 @@ struct LogCompactionPace {
     private static let minStepBytes = 128 << 10
     private static let idleStepBytes = 1 << 20
 
-    private var notBefore = Int64.min
+    private var notBefore = MonotonicTime.min
     /// The bytes appended since the running compaction began and since its last step, and those that the next step must free.
     private var (appended, recent) = (0, 0)
     private(set) var debt = 0
@@ -20,7 +22,7 @@ struct LogCompactionPace {
     }
 
     /// The time until the next step; 0 if it is due.
-    func delay(at now: Int64) -> Int64 { debt > 0 || now >= notBefore ? 0 : notBefore - now }
+    func delay(at now: MonotonicTime) -> Int64 { debt > 0 || now >= notBefore ? 0 : notBefore - now }
 
     func endsStep(freedBytes: Int, nanoseconds: Int64, isLogIdle: Bool) -> Bool {
         let maxBytes = max(2 * recent, isLogIdle ? Self.idleStepBytes : Self.minStepBytes)
@@ -28,7 +30,7 @@ struct LogCompactionPace {
     }
 
     /// - Parameter next: The earliest time of the next step.
-    mutating func recordStep(next: Int64, isLast: Bool) {
+    mutating func recordStep(next: MonotonicTime, isLast: Bool) {
         (notBefore, debt, recent) = (next, 0, 0)
         if isLast { appended = 0 }
     }

@@ -1,3 +1,4 @@
+import Codec
 import HistoryStore
 import Raft
 import RaftLog
@@ -18,12 +19,12 @@ package final class LogEraser: @unchecked Sendable {
     private let requests = Mutex<[Request]>([])
     private var waiting: [Request] = []
     private let host: any WorkerHost
-    /// Nanoseconds; the times are monotonic.
+    /// In nanoseconds.
     private let retention: Int64
-    private var nextExpiry: Int64
+    private var nextExpiry: MonotonicTime
     /// The commit index at each of the last expiries. It tells the age of entries that a wrong clock has dated in the future.
     private var earlierCommits: [Index] = []
-    private var notBefore = Int64.min
+    private var notBefore = MonotonicTime.min
     /// The last entry to erase; nil if there is no work.
     private var target: Index?
     /// The compaction point at the last erasure of this process.
@@ -48,7 +49,7 @@ package final class LogEraser: @unchecked Sendable {
         requests.withLock { $0.append(Request(index: index, done: done)) }
     }
 
-    private func expire(_ store: LogStore, at now: Int64) throws(StorageError) {
+    private func expire(_ store: LogStore, at now: MonotonicTime) throws(StorageError) {
         nextExpiry = now + retention / Int64(Self.expiriesPerRetention)
         var expired = try store.lastCommittedIndex(before: max(0, host.systemTime) - retention)
         if earlierCommits.count == Self.expiriesPerRetention { expired = max(expired, earlierCommits.removeFirst()) }
@@ -58,7 +59,7 @@ package final class LogEraser: @unchecked Sendable {
         try store.setSecureDelete(expired > store.compactionPoint.position.index)
     }
 
-    func step(_ store: LogStore, at now: Int64) throws(StorageError) {
+    func step(_ store: LogStore, at now: MonotonicTime) throws(StorageError) {
         for request in requests.withLock({ exchange(&$0, with: []) }) {
             waiting.append(request)
             target = max(target ?? 0, request.index)

@@ -37,10 +37,9 @@ package final class LogWriter: @unchecked Sendable {
     /// Checked at each inspection.
     private let lockFiles: FilePresence
     private var hasLockFiles = true
-    /// Monotonic nanoseconds.
-    private var nextInspection: Int64 = 0
-    private var nextMark: Int64 = 0
-    private var lastWrite: Int64
+    private var nextInspection = MonotonicTime.zero
+    private var nextMark = MonotonicTime.zero
+    private var lastWrite: MonotonicTime
     private let logDirectory: String
     private let isOnStateDisk: Bool
     private let flushWorker: FlushWorker

@@ -1,3 +1,4 @@
+import Codec
 import HistoryStore
 import Raft
 import StateStore

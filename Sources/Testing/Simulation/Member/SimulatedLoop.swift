@@ -1,3 +1,4 @@
+import Codec
 import Raft
 import ReplicaCore
 
@@ -29,8 +30,8 @@ final class SimulatedLoop: ReplicaTimers {
 
     var id: MemberID { process.member }
 
-    var monotonic: Int64 { Int64(host.clockStart * 1_000_000 + world.now * speed) }
-    var bootTime: Int64 { monotonic }
+    var monotonic: MonotonicTime { MonotonicTime(Int64(host.clockStart * 1_000_000 + world.now * speed)) }
+    var bootTime: Int64 { monotonic.nanoseconds }
     var systemTime: Int64 { World.wallClockStart + Int64(world.now) * 1000 + host.wallClockOffset }
 
     func execute(_ body: @escaping () -> Void) { endOfTick.append(body) }

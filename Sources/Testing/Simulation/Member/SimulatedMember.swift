@@ -136,7 +136,7 @@ final class SimulatedMember {
             world.checks.report("applied <= committed", "\(id): \(applied), \(committed)")
         }
         // A deadline that stays in the past means that the timer is lost, or that the event loop spins.
-        let now = UInt64(loop.monotonic) / 1_000_000
+        let now = UInt64(loop.monotonic.nanoseconds) / 1_000_000
         guard let due = machine.wakeUp, due <= now else {
             overdue.count = 0
             return

@@ -1,3 +1,4 @@
+import Codec
 import MVCC
 import ReplicaCore
 import StateStore
@@ -18,8 +19,8 @@ final class SimulatedReadPool: DetachedReads {
         loop.run(after: drawDelay()) { [self] (member) throws(StorageError) in
             guard !isSuspended else { return loop.run(after: 10_000) { _ in self.run(job) } }
             // The clock makes a read yield after some of its rows.
-            var now: Int64 = 0
-            func readClock() -> Int64 {
+            var now = MonotonicTime.zero
+            func readClock() -> MonotonicTime {
                 now += 1_500_000
                 return now
             }

@@ -1,3 +1,4 @@
+import Codec
 import ReplicaCore
 import StorageFiles
 import Workers
@@ -14,8 +15,8 @@ final class SimulatedThread<Item> {
     private var isWoken = false
     private var isBusy = false
     /// The monotonic times at which the worker wants its next step, and of the earliest timer.
-    private var deadline: Int64?
-    private var timer = Int64.max
+    private var deadline: MonotonicTime?
+    private var timer = MonotonicTime.max
     /// The simulated time at which the running step began, if it takes any.
     private var workingSince: UInt64?
     private var lastSample: UInt64 = 0

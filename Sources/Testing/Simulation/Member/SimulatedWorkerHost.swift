@@ -50,7 +50,7 @@ final class SimulatedWorkerHost: WorkerHost {
         }
     }
 
-    var monotonic: Int64 { loop.monotonic }
+    var monotonic: MonotonicTime { loop.monotonic }
     var systemTime: Int64 { loop.systemTime }
 
     func submit(toLog item: LogWriter.Item) { logThread.submit(item) }

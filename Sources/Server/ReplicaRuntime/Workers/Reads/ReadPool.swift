@@ -1,4 +1,5 @@
 import Background
+import Codec
 import DequeModule
 import Glibc
 import NIOConcurrencyHelpers
@@ -41,15 +42,15 @@ final class ReadPool: Sendable {
         var starting = 0
         /// How many more jobs must be fast before the pool stops waking a thread for each.
         var fastJobsNeeded = ReadPool.fastJobsAfterSlow
-        /// When a thread last took a job, in monotonic nanoseconds.
-        var lastJobStart: Int64 = 0
+        /// When a thread last took a job.
+        var lastJobStart = MonotonicTime.zero
         /// Nil while the pool is suspended.
         var source: Source?
 
         /// The threads that are neither idle nor on their way.
         var running: Int { threads - idle.count - waking - starting }
 
-        mutating func takeJob(at now: Int64) -> Job? {
+        mutating func takeJob(at now: MonotonicTime) -> Job? {
             guard source != nil, let job = jobs.popFirst() ?? turns.popFirst() else { return nil }
             lastJobStart = now
             return job
