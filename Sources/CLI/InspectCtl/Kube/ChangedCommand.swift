@@ -24,7 +24,7 @@ enum ChangedCommand {
         try invocation.requireArguments(
             0, "kube changed takes no argument; select with --since, -n, -l and --by, or use `kube history`")
         let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
-        let reader = try await DeletionReader(invocation)
+        let reader = try await ObjectHistoryReader(invocation)
         let log = try await reader.readEdits()
         let entries = log.entries(command: reader.commandToRevertAnyway)
         for entry in entries { console.line(isJSON ? entry.json.line : entry.lines.joined(separator: "\n")) }
@@ -50,7 +50,7 @@ enum ChangedCommand {
     }
 }
 
-extension DeletionReader {
+extension ObjectHistoryReader {
     /// The command that selects the same edits, even after later ones.
     func revertCommand(for objects: [EditedObject], _ more: [String] = []) -> String {
         command("revert", (selection.object?.arguments ?? []) + arguments(selecting: objects, by: managers) + more)

@@ -24,7 +24,7 @@ enum DeletedCommand {
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         try invocation.requireArguments(0, "kube deleted takes no argument; select with --since, -n and -l")
         let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
-        let reader = try await DeletionReader(invocation)
+        let reader = try await ObjectHistoryReader(invocation)
         try await reader.read()
         let deletions = reader.log.deletions()
         let bursts = reader.selection.bursts(in: deletions)
@@ -51,7 +51,7 @@ enum DeletedCommand {
     }
 
     /// For another store or prefix, "no deletions" would read as "nothing was lost".
-    static func requireKubernetes(in reader: DeletionReader) async throws {
+    static func requireKubernetes(in reader: ObjectHistoryReader) async throws {
         let namespaces = KeySelection(.v3, prefix: ObjectKey(resource: "namespaces", name: "").bytes(prefix: reader.prefix))
         var page = reader.files.flatMap { try? $0.page(of: namespaces, at: $0.now.index, limit: 1) }
         if let live = reader.history as? HistoryClient {

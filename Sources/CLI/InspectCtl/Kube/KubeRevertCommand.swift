@@ -33,7 +33,7 @@ struct KubeRevertCommand {
 
     private let invocation: V3.Invocation
     private let isJSON: Bool
-    private let reader: DeletionReader
+    private let reader: ObjectHistoryReader
     private let objects: [EditedObject]
     private let run: KubeRevertRun
     /// A line for the time after the end of the history, unless `--until` excludes it.
@@ -62,7 +62,7 @@ struct KubeRevertCommand {
     }
 
     /// Throws unless the history has every change of the selected time. Otherwise the first values that it has may be the bad ones.
-    private static func requireWholeHistory(in reader: DeletionReader, upTo revision: Int64) throws {
+    private static func requireWholeHistory(in reader: ObjectHistoryReader, upTo revision: Int64) throws {
         let lastGap = reader.gaps(upTo: revision).last { $0.start.index < reader.selection.upTo }
         guard lastGap != nil || !reader.isStartRetained else { return }
         let earliest = lastGap.map { "@\($0.end)" } ?? "\(reader.selection.after)"
@@ -86,7 +86,7 @@ struct KubeRevertCommand {
         }
         let cluster = try await TargetCluster(invocation)
         let revision = try await cluster.revision()
-        let reader = try await DeletionReader(invocation, target: cluster)
+        let reader = try await ObjectHistoryReader(invocation, target: cluster)
         for flag in ["since", "until"] { try await reader.history.requireUnambiguous(invocation.moment(flag)) }
         try await reader.catchUp(with: revision)
         if !invocation.arguments.isEmpty {

@@ -27,7 +27,7 @@ final class KubeRevertRun {
 
     private(set) var items: [Item] = []
     private let cluster: TargetCluster
-    private let reader: DeletionReader
+    private let reader: ObjectHistoryReader
     /// Pods that are created after the revision of an object's patch have its reverted values.
     private var patchRevisions: [ObjectKey: Int64] = [:]
 
@@ -41,7 +41,7 @@ final class KubeRevertRun {
         }
     }
 
-    init(_ log: EditLog, from reader: DeletionReader, _ cluster: TargetCluster) async throws {
+    init(_ log: EditLog, from reader: ObjectHistoryReader, _ cluster: TargetCluster) async throws {
         self.cluster = cluster
         self.reader = reader
         let edited = log.edited.filter(\.isEdited)

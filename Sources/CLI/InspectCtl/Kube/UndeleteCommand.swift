@@ -42,7 +42,7 @@ final class UndeleteCommand {
     private let invocation: V3.Invocation
     private let isJSON: Bool
     private let cluster: TargetCluster
-    private let reader: DeletionReader
+    private let reader: ObjectHistoryReader
     private let run: UndeleteRun
     private let subject: RevertPlan.Subject
     /// That of the cluster, before the history was opened.
@@ -77,7 +77,7 @@ final class UndeleteCommand {
         cluster = try await TargetCluster(invocation)
         let status = try await cluster.status()
         revision = status.revision
-        reader = try await DeletionReader(invocation, target: cluster)
+        reader = try await ObjectHistoryReader(invocation, target: cluster)
         for flag in ["since", "until"] { try await reader.history.requireUnambiguous(invocation.moment(flag)) }
         if !flags.bool("other-cluster") { try await reader.catchUp(with: revision) }
         try await reader.files?.requireSameCluster(as: cluster, flags: flags, needsProof: true)
@@ -104,7 +104,7 @@ final class UndeleteCommand {
         run = try await UndeleteRun(accident, from: reader.log, cluster, options: options, console: invocation.console)
     }
 
-    private static func findAccident(_ reader: DeletionReader, saved: RevertPlan?, _ console: Console) async throws -> Accident {
+    private static func findAccident(_ reader: ObjectHistoryReader, saved: RevertPlan?, _ console: Console) async throws -> Accident {
         // The history is preferred, because it also knows what was deleted since.
         if let saved, (try? await reader.history.require(after: saved.header.to.index, upTo: saved.header.index)) == nil {
             let changes = try await saved.changes()
@@ -182,7 +182,7 @@ final class UndeleteCommand {
         let absent = run.plan.items.filter { $0.verdict == .restore }
         let backup = reader.history as? BackupHistory
         let end = flags.bool("other-cluster") ? 0 : revision
-        let gaps: [DeletionReader.Gap] = backup.map { [($0.start, end)] } ?? reader.gaps(upTo: end)
+        let gaps: [ObjectHistoryReader.Gap] = backup.map { [($0.start, end)] } ?? reader.gaps(upTo: end)
         for gap in gaps where !absent.isEmpty && gap.start.revision < gap.end {
             let last = backup?.now.index ?? gap.start.index
             let earlier = accident.deletions.filter { $0.root.change.index <= last }

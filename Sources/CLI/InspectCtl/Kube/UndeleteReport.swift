@@ -5,7 +5,7 @@ import Recovery
 /// The texts of `kube undelete`, as lines.
 struct UndeleteReport {
     let accident: Accident
-    let reader: DeletionReader
+    let reader: ObjectHistoryReader
     let run: UndeleteRun
     let isForTerminal: Bool
 

@@ -2,13 +2,13 @@ import Codec
 import Raft
 import Replication
 
-/// Carries new entries to the log thread, and committed ones to the apply thread. `ApplyPipeline` holds the rules.
+/// Carries new entries to the log thread, and committed ones to the apply thread. `ApplyTracker` holds the rules.
 ///
 /// An entry is applied, and its client answered, once a quorum has synced it. The local log may get it later, so the changes stay
 /// in the write buffers until then. See "Applying ahead of the disk" in docs/architecture/raft.md.
 final class CommitPipeline: ReplicaComponent {
     let context: ReplicaContext
-    private var pipeline: ApplyPipeline
+    private var tracker: ApplyTracker
     private(set) var timeline = EntryTimeline()
     private var lastCommitNanoseconds: Int64 = 0
     /// `RaftNode.durablyCommitted`, as the threads know it.
@@ -22,7 +22,7 @@ final class CommitPipeline: ReplicaComponent {
 
     init(_ context: ReplicaContext) {
         self.context = context
-        pipeline = ApplyPipeline(applied: context.raft.applied.index)
+        tracker = ApplyTracker(applied: context.raft.applied.index)
     }
 
     private var log: any LogQueue { context.host.log }
@@ -30,11 +30,11 @@ final class CommitPipeline: ReplicaComponent {
     // MARK: The log thread
 
     /// The payload bytes that are not yet durable.
-    var bytesUnwritten: Int { pipeline.bytesUnwritten }
+    var bytesUnwritten: Int { tracker.bytesUnwritten }
 
     /// - Parameter requests: The client requests that complete once the entries are durable.
     func persist(_ request: PersistRequest, completing requests: [UInt64]) {
-        pipeline.beginPersist(request, then: ApplyPipeline.AfterPersist(messages: request.sendAfter, completedRequests: requests))
+        tracker.beginPersist(request, then: ApplyTracker.AfterPersist(messages: request.sendAfter, completedRequests: requests))
         timeline.beginPersist(request.entries.first.map { $0.index...request.entries[request.entries.count - 1].index })
         if let first = request.truncateFrom { barriers.removeAll { $0 >= first } }
         for slot in request.entries.indices {
@@ -53,9 +53,9 @@ final class CommitPipeline: ReplicaComponent {
     }
 
     /// Returns the work that waited for the oldest `count` persist requests. Call `handlePersisted` after it is done.
-    func completePersists(_ count: Int) -> [ApplyPipeline.AfterPersist] {
+    func completePersists(_ count: Int) -> [ApplyTracker.AfterPersist] {
         timeline.completePersists(count, nanoseconds: lastCommitNanoseconds)
-        return pipeline.completePersists(count)
+        return tracker.completePersists(count)
     }
 
     func handlePersisted(_ ticket: PersistTicket, bytes: Int) {
@@ -70,7 +70,7 @@ final class CommitPipeline: ReplicaComponent {
     }
 
     func install(_ snapshot: SnapshotCopy) {
-        pipeline.install(snapshot.position.index)
+        tracker.install(snapshot.position.index)
         barriers = []
         log.install(snapshot)
     }
@@ -78,7 +78,7 @@ final class CommitPipeline: ReplicaComponent {
     // MARK: The apply thread
 
     /// Whether entries have been dispatched that the local log does not have durably.
-    var isAheadOfLog: Bool { pipeline.dispatched > flushLimit }
+    var isAheadOfLog: Bool { tracker.dispatched > flushLimit }
 
     /// The last entry that may be applied.
     private var applyLimit: Index {
@@ -94,41 +94,41 @@ final class CommitPipeline: ReplicaComponent {
             barriers.removeAll { $0 <= flushLimit }
         }
         let (committed, isSingleVoter) = (applyLimit, raft.isSingleVoter)
-        guard committed > pipeline.dispatched else { return }
+        guard committed > tracker.dispatched else { return }
         let isBacklogged = stateQueue.isBacklogged
-        guard let end = pipeline.dispatchTarget(committed: committed, isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
+        guard let end = tracker.dispatchTarget(committed: committed, isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
         else { return }
-        if let entries = raft.machine.entries(after: pipeline.dispatched, upTo: end) {
+        if let entries = raft.machine.entries(after: tracker.dispatched, upTo: end) {
             dispatch(entries)
-        } else if let last = pipeline.beginRead(upTo: min(end, flushLimit), isSingleVoter: isSingleVoter) {
-            assert(last > pipeline.dispatched, "the cache keeps every entry until it is durable")
-            log.read(after: pipeline.dispatched, upTo: last)
+        } else if let last = tracker.beginRead(upTo: min(end, flushLimit), isSingleVoter: isSingleVoter) {
+            assert(last > tracker.dispatched, "the cache keeps every entry until it is durable")
+            log.read(after: tracker.dispatched, upTo: last)
         }
     }
 
-    func handleRead(_ entries: [LogEntry]) { if pipeline.completeRead(entries) { dispatch(entries) } }
+    func handleRead(_ entries: [LogEntry]) { if tracker.completeRead(entries) { dispatch(entries) } }
 
     private func dispatch(_ entries: [LogEntry]) {
         assert(entries.last?.index ?? 0 <= raft.committed, "only committed entries are applied")
         assert(
             entries.last?.index ?? 0 <= flushLimit || !raft.isSingleVoter || !barriers.isEmpty,
             "a sole voter applies only what it has synced")
-        pipeline.dispatch(entries)
-        timeline.dispatch(upTo: pipeline.dispatched, at: timers.monotonic)
+        tracker.dispatch(entries)
+        timeline.dispatch(upTo: tracker.dispatched, at: timers.monotonic)
         stateQueue.apply(entries)
     }
 
-    func recordProgress(applied index: Index) { pipeline.recordProgress(applied: index) }
+    func recordProgress(applied index: Index) { tracker.recordProgress(applied: index) }
     func discardTimeline(upTo index: Index) { timeline.discard(upTo: index) }
     func setFlushStall(_ reason: Unavailable?) {
-        pipeline.updateStateDisk(isFull: reason != nil)
+        tracker.updateStateDisk(isFull: reason != nil)
         stateQueue.setFlushStall(reason)
         dispatchCommitted()
     }
 
     func checkInvariants() throws(BrokenInvariant) {
         try require(flushLimit <= raft.machine.core.durable, "only entries that are durable in the log may be flushed")
-        try require(raft.applied.index <= pipeline.dispatched, "only dispatched entries are applied")
-        try require(barriers.allSatisfy { $0 > pipeline.dispatched }, "a barrier waits for the log")
+        try require(raft.applied.index <= tracker.dispatched, "only dispatched entries are applied")
+        try require(barriers.allSatisfy { $0 > tracker.dispatched }, "a barrier waits for the log")
     }
 }

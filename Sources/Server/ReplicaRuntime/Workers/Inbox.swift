@@ -6,7 +6,7 @@ import Codec
 ///
 /// The queue is unbounded, because the event loop must not block. The producers bound each instance:
 ///
-///     log      proposals: `ProposalTracker`, `ApplyPipeline.bytesUnwritten`; replicated entries: the leader's in-flight limit
+///     log      proposals: `ProposalTracker`, `ApplyTracker.bytesUnwritten`; replicated entries: the leader's in-flight limit
 ///     apply    entries: `ApplyWorker.isBacklogged`, checked by the loop; reads and watches: their components
 ///     flush    one write buffer at a time
 ///     fetch    one append per member

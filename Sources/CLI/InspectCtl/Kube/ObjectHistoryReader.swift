@@ -7,7 +7,7 @@ import Presentation
 import Recovery
 
 /// Reads the deletions or edits that the flags of a `kube` command select, and knows what the history lacks.
-final class DeletionReader {
+final class ObjectHistoryReader {
     /// The changes after `start` and up to the revision `end` are not in the history.
     typealias Gap = (start: HistoryPosition, end: Int64)
 

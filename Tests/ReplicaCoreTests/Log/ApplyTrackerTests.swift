@@ -5,9 +5,9 @@ import Testing
 @testable import ReplicaCore
 @testable import Replication
 
-@Suite("Apply pipeline")
-struct ApplyPipelineTests {
-    private var pipeline = ApplyPipeline(applied: 10)
+@Suite("Apply tracker")
+struct ApplyTrackerTests {
+    private var tracker = ApplyTracker(applied: 10)
     private var isSingleVoter = false
 
     private func entries(_ range: ClosedRange<UInt64>, bytes: Int = 1) -> [LogEntry] {
@@ -21,23 +21,23 @@ struct ApplyPipelineTests {
         -> String
     {
         guard
-            let end = pipeline.dispatchTarget(
+            let end = tracker.dispatchTarget(
                 committed: Index(committed), isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
         else { return "nothing" }
-        let first = pipeline.dispatched.value + 1
+        let first = tracker.dispatched.value + 1
         guard first >= firstInMemory else {
-            guard let last = pipeline.beginRead(upTo: end, isSingleVoter: isSingleVoter) else { return "nothing" }
+            guard let last = tracker.beginRead(upTo: end, isSingleVoter: isSingleVoter) else { return "nothing" }
             return "chunk \(first)...\(last.value)"
         }
-        pipeline.dispatch(entries(first...end.value, bytes: bytes))
+        tracker.dispatch(entries(first...end.value, bytes: bytes))
         return "entries \(first)...\(end.value)"
     }
 
     /// Returns whether the entries that the log thread has read are dispatched.
     private mutating func completeRead(_ range: ClosedRange<UInt64>) -> Bool {
         let read = entries(range)
-        guard pipeline.completeRead(read) else { return false }
-        pipeline.dispatch(read)
+        guard tracker.completeRead(read) else { return false }
+        tracker.dispatch(read)
         return true
     }
 
@@ -59,13 +59,13 @@ struct ApplyPipelineTests {
         #expect(next(5000, firstInMemory: 5000) == "chunk 11...2058")
         #expect(next(5000) == "nothing")
         #expect(completeRead(11...2058))
-        pipeline.recordProgress(applied: 2000)
+        tracker.recordProgress(applied: 2000)
         #expect(next(6000) == "nothing")
-        pipeline.recordProgress(applied: 2058)
+        tracker.recordProgress(applied: 2058)
         #expect(next(5000, firstInMemory: 5000) == "chunk 2059...4106")
         // The size limit ends this chunk early.
         #expect(completeRead(2059...4000))
-        pipeline.recordProgress(applied: 4000)
+        tracker.recordProgress(applied: 4000)
         #expect(next(5000) == "entries 4001...5000")
     }
 
@@ -78,39 +78,39 @@ struct ApplyPipelineTests {
 
     @Test("While the state database's disk is full, only a bounded amount is dispatched, and only from memory")
     mutating func fullStateDiskLimitsDispatch() {
-        pipeline.updateStateDisk(isFull: true)
+        tracker.updateStateDisk(isFull: true)
         #expect(next(12, bytes: 9 << 20) == "entries 11...12")
         #expect(next(14) == "nothing")
-        pipeline.updateStateDisk(isFull: true)
+        tracker.updateStateDisk(isFull: true)
         #expect(next(14) == "nothing")
-        pipeline.updateStateDisk(isFull: false)
+        tracker.updateStateDisk(isFull: false)
         #expect(next(14) == "entries 13...14")
-        pipeline.updateStateDisk(isFull: true)
+        tracker.updateStateDisk(isFull: true)
         #expect(next(20, firstInMemory: 99) == "nothing")
-        pipeline.updateStateDisk(isFull: false)
+        tracker.updateStateDisk(isFull: false)
         #expect(next(20, firstInMemory: 99) == "chunk 15...20")
     }
 
     @Test("Deferred work is returned in order when its persist request completes, and its bytes count until then")
     mutating func deferredWorkIsReturnedWhenPersistCompletes() {
-        pipeline.beginPersist(
+        tracker.beginPersist(
             request(11...11, bytes: 1000), then: .init(messages: [], completedRequests: [1]))
-        pipeline.beginPersist(request(12...12), then: .init(messages: [], completedRequests: []))
-        pipeline.beginPersist(request(13...13), then: .init(messages: [], completedRequests: [3]))
-        #expect(pipeline.bytesUnwritten > 1000)
-        #expect(pipeline.completePersists(2).map(\.completedRequests) == [[1]])
-        #expect(pipeline.bytesUnwritten < 1000)
-        #expect(pipeline.completePersists(1).map(\.completedRequests) == [[3]])
-        #expect(pipeline.bytesUnwritten == 0)
+        tracker.beginPersist(request(12...12), then: .init(messages: [], completedRequests: []))
+        tracker.beginPersist(request(13...13), then: .init(messages: [], completedRequests: [3]))
+        #expect(tracker.bytesUnwritten > 1000)
+        #expect(tracker.completePersists(2).map(\.completedRequests) == [[1]])
+        #expect(tracker.bytesUnwritten < 1000)
+        #expect(tracker.completePersists(1).map(\.completedRequests) == [[3]])
+        #expect(tracker.bytesUnwritten == 0)
     }
 
     @Test("A snapshot skips the entries in flight")
     mutating func snapshotSkipsChunkInFlight() {
         #expect(next(5000, firstInMemory: 5000) == "chunk 11...2058")
-        pipeline.install(9000)
+        tracker.install(9000)
         #expect(!completeRead(11...2058))
         #expect(next(9000) == "nothing")
-        pipeline.recordProgress(applied: 9000)
+        tracker.recordProgress(applied: 9000)
         #expect(next(9001) == "entries 9001...9001")
         #expect(next(9005, firstInMemory: 9005) == "chunk 9002...9005")
         #expect(!completeRead(11...2058))
@@ -120,7 +120,7 @@ struct ApplyPipelineTests {
     @Test("A single voter applies its whole log even while the state database's disk is full")
     mutating func singleVoterIgnoresFullStateDisk() {
         isSingleVoter = true
-        pipeline.updateStateDisk(isFull: true)
+        tracker.updateStateDisk(isFull: true)
         #expect(next(12, bytes: 9 << 20) == "entries 11...12")
         #expect(next(14) == "entries 13...14")
         #expect(next(20, firstInMemory: 99) == "chunk 15...20")

@@ -12,7 +12,7 @@ import Replication
 /// thread has a backlog either. While flushes are stalled, applied changes stay in memory, so only a bounded amount
 /// is dispatched and the rest waits in the log. A single voter is exempt: no other member can serve its clients, and the apply
 /// thread has a bound of its own.
-struct ApplyPipeline {
+struct ApplyTracker {
     /// The work that is deferred until the log thread reports a persist request as durable.
     struct AfterPersist {
         var messages: [PeerMessage]
