@@ -22,12 +22,12 @@ struct RenderingTests {
     @Test("The simple format prints the value, or the previous value after a deletion")
     func simpleFormatPrintsValueOrPreviousValue() {
         let set = KeyResponse(action: "set", node: file, index: 8)
-        #expect(ResponseFormat.text(of: set, format: "simple") == "v3\n")
+        #expect(ResponseFormat.simple.text(of: set) == "v3\n")
         let delete = KeyResponse(action: "delete", node: node { $0.key = "/k" }, previous: file, index: 9)
-        #expect(ResponseFormat.text(of: delete, format: "simple") == "PrevNode.Value: v3\n")
+        #expect(ResponseFormat.simple.text(of: delete) == "PrevNode.Value: v3\n")
         let conditional = KeyResponse(action: "compareAndDelete", node: KeyNode(), previous: file, index: 9)
-        #expect(ResponseFormat.text(of: conditional, format: "simple") == "\n")
-        #expect(ResponseFormat.text(of: set, format: "foo") == nil)
+        #expect(ResponseFormat.simple.text(of: conditional) == "\n")
+        #expect(ResponseFormat(rawValue: "foo") == nil)
     }
 
     @Test("The extended format shows the previous value only when there is one, and no value after a deletion")
@@ -35,7 +35,7 @@ struct RenderingTests {
         let previous = node { $0.value = "v2" }
         let set = KeyResponse(action: "set", node: file, previous: previous, index: 8)
         #expect(
-            ResponseFormat.text(of: set, format: "extended") == """
+            ResponseFormat.extended.text(of: set) == """
                 Key: /a/b/c
                 Created-Index: 8
                 Modified-Index: 8
@@ -47,7 +47,7 @@ struct RenderingTests {
 
                 """)
         let delete = KeyResponse(action: "delete", node: file, index: 9)
-        #expect(ResponseFormat.text(of: delete, format: "extended")?.hasSuffix("TTL: 0\nIndex: 9\n") == true)
+        #expect(ResponseFormat.extended.text(of: delete).hasSuffix("TTL: 0\nIndex: 9\n"))
     }
 
     @Test("The json format has etcdctl's fields in a fixed order")
@@ -61,7 +61,7 @@ struct RenderingTests {
             $0.ttl = 100
         }
         #expect(
-            ResponseFormat.text(of: KeyResponse(action: "get", node: timed, index: 1), format: "json")
+            ResponseFormat.json.text(of: KeyResponse(action: "get", node: timed, index: 1))
                 == #"{"action":"get","node":{"key":"/t","value":"tval","nodes":null,"#
                 + #""createdIndex":10,"modifiedIndex":10,"#
                 + #""expiration":"2026-11-21T07:50:02.944210863Z","ttl":100},"prevNode":null}"# + "\n")
@@ -71,7 +71,7 @@ struct RenderingTests {
             $0.nodes = [file]
         }
         #expect(
-            ResponseFormat.text(of: KeyResponse(action: "get", node: directory, index: 1), format: "json")
+            ResponseFormat.json.text(of: KeyResponse(action: "get", node: directory, index: 1))
                 == #"{"action":"get","node":{"key":"/a","dir":true,"value":"","nodes":[{"key":"/a/b/c","value":"v3","#
                 + #""nodes":null,"createdIndex":8,"modifiedIndex":8}],"createdIndex":0,"modifiedIndex":0},"#
                 + #""prevNode":null}"# + "\n")

@@ -97,7 +97,7 @@ struct InspectionTests {
         var paths: Set<[UInt8]> = []
         try LogListing(pathPrefix: Array("/a".utf8)).visit(sample.path) { line in
             paths.insert(line.entry.payload.path)
-            #expect(line.kind == "v2")
+            #expect(line.kindName == "v2")
             return true
         }
         #expect(!paths.isEmpty && paths.allSatisfy { $0.starts(with: Array("/a".utf8)) })

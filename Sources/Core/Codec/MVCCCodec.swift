@@ -18,7 +18,7 @@ package enum MVCCCodec {
     package static let version: UInt8 = 1
 
     /// The raw values are stored (`log.operation`); never renumber.
-    enum Kind: UInt8 {
+    package enum Kind: UInt8, Sendable {
         case put = 1
         case delete = 2
         case txn = 3

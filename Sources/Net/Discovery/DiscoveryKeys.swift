@@ -13,6 +13,12 @@ struct DiscoveryKeys: DiscoveryRegistry {
     private static let watchTimeoutSeconds = 300
     private static let maxBodyBytes = 4 << 20
 
+    /// The values of `errorCode` that are expected.
+    private enum ErrorCode {
+        static let keyNotFound = 100
+        static let nodeExists = 105
+    }
+
     private struct Node: Decodable {
         let key: String?
         let value: String?
@@ -37,7 +43,7 @@ struct DiscoveryKeys: DiscoveryRegistry {
 
     func state() async throws -> DiscoveryState {
         let (size, _) = try await fetch("GET", "/_config/size?quorum=false&recursive=false&sorted=false")
-        if size.errorCode == 100 { throw DiscoveryError.sizeKeyNotFound }
+        if size.errorCode == ErrorCode.keyNotFound { throw DiscoveryError.sizeKeyNotFound }
         guard let text = size.node?.value else { throw size.errorCode == nil ? DiscoveryError.badEndpoint : size.rejection }
         guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let count = Int(text),
             (1...DiscoveryState.maxSize).contains(count)
@@ -56,7 +62,7 @@ struct DiscoveryKeys: DiscoveryRegistry {
     /// - Returns: False if the key already existed.
     func register(_ id: String, _ value: String) async throws -> Bool {
         let (decoded, _) = try await fetch("PUT", "/\(id)?prevExist=false", form: "value=\(GoText.queryEscaped(value.utf8))")
-        if decoded.errorCode == 105 { return false }
+        if decoded.errorCode == ErrorCode.nodeExists { return false }
         guard decoded.errorCode == nil else { throw decoded.rejection }
         return true
     }

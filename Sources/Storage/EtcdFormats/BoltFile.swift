@@ -130,6 +130,12 @@ package final class BoltFile {
         return try Page(bytes[...], self)
     }
 
+    /// The values of a page's `flags` that belong to the B+ tree.
+    private enum PageType: UInt16 {
+        case branch = 1
+        case leaf = 2
+    }
+
     fileprivate struct Page {
         let bytes: ArraySlice<UInt8>
         let isLeaf: Bool
@@ -137,11 +143,13 @@ package final class BoltFile {
 
         init(_ bytes: ArraySlice<UInt8>, _ file: BoltFile) throws(StorageError) {
             guard let flags: UInt16 = bytes.littleEndian(at: 8), let count: UInt16 = bytes.littleEndian(at: 10),
-                flags == 1 || flags == 2
+                let type = PageType(rawValue: flags)
             else {
                 throw file.corruption("page \(bytes.littleEndian(at: 0, as: UInt64.self) ?? 0)", "not a branch or leaf page")
             }
-            (self.bytes, isLeaf, self.count) = (bytes, flags == 2, Int(count))
+            self.bytes = bytes
+            isLeaf = type == .leaf
+            self.count = Int(count)
         }
 
         /// Returns an element's key or value. `start` is relative to the 16-byte element. Returns nil if the range is out of

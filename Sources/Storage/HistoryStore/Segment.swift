@@ -105,7 +105,7 @@ package final class Segment {
     }
 
     private static func corruption(_ connection: Connection, _ location: String, _ reason: String) -> StorageError {
-        StorageError(extendedCode: 11, message: reason, file: connection.path, sql: location)
+        StorageError(extendedCode: ResultCode.corrupt, message: reason, file: connection.path, sql: location)
     }
 
     /// Makes queries fail soon after `shouldInterrupt` returns true.

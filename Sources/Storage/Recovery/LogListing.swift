@@ -39,10 +39,12 @@ package struct LogListing: Sendable {
         package let entry: LogEntry
         package var user: [UInt8]? { Requester(entry.payload.client).user }
         package var address: [UInt8] { Requester(entry.payload.client).address }
-        /// `empty`, `v2`, `membership`, `v2Auth`, `v3` or `v3Auth`; `kind 7` for an unknown kind.
-        package let kind: String
+        /// Nil for an unknown kind.
+        package var kind: EntryKind? { EntryKind(rawValue: entry.payload.kind) }
+        /// `empty`, `v2`, `membership`, `v2Auth`, `v3`, `v3Auth` or `clock`; `kind 7` for an unknown kind.
+        package let kindName: String
         /// `set`, `addMember`, …; empty for an empty entry, `operation 9` for an unknown one.
-        package let operation: String
+        package let operationName: String
         /// The v2 command of a `v2` entry; nil for other kinds.
         package let command: Command?
         /// False if the directory does not show whether the cluster committed the entry.
@@ -52,16 +54,26 @@ package struct LogListing: Sendable {
         /// The recorded changes; with `pathPrefix`, only those of matching keys.
         package fileprivate(set) var changes = EntryChanges()
 
+        /// Nil for an unknown operation, and for an entry that is not for the v3 store.
+        private var v3Operation: MVCCCodec.Kind? {
+            kind == .mvcc ? MVCCCodec.Kind(rawValue: entry.payload.operation) : nil
+        }
+
+        package var isTransaction: Bool { v3Operation == .txn }
+
         /// Whether the entry is a request to either key store.
         package var isKeyRequest: Bool {
-            command != nil || kind == "v3" && !["compact", "grant", "checkpoint"].contains(operation)
+            switch v3Operation {
+            case .compact, .grant, .checkpoint: false
+            default: command != nil || kind == .mvcc
+            }
         }
         /// Whether `value` is a key's value rather than a description of the request.
-        package var hasKeyValue: Bool { command != nil || ["put", "txn"].contains(operation) }
+        package var hasKeyValue: Bool { command != nil || v3Operation == .put || isTransaction }
 
         /// The entry's value, without password hashes.
         package var value: [UInt8] {
-            guard kind == "v2Auth" || kind == "v3Auth" else { return entry.payload.value }
+            guard kind == .v2Auth || kind == .v3Auth else { return entry.payload.value }
             let lines = entry.payload.value.split(separator: UInt8(ascii: "\n"))
             let shown = lines.map { $0.starts(with: "password ".utf8) ? ArraySlice("password (hidden)".utf8) : $0 }
             return Array(shown.joined(separator: [UInt8(ascii: "\n")]))
@@ -138,7 +150,7 @@ package struct LogListing: Sendable {
         guard let selections, line.changes.count == 0 else { return true }
         // The other branch of a transaction that succeeded, or a wider deletion that found no such key, is of no interest.
         let isApplied = line.outcome == .applied
-        if isApplied, line.operation == "txn" { return false }
+        if isApplied, line.isTransaction { return false }
         return payload.requestedKeys.contains { requested in
             selections.contains { prefix in
                 prefix.space == requested.space
@@ -208,33 +220,39 @@ extension LogListing.Line {
         let payload = entry.payload
         command = CommandCodec.decode(payload)
         switch EntryKind(rawValue: payload.kind) {
-        case .empty: (kind, operation) = ("empty", "")
-        case .clock: (kind, operation) = ("clock", "step")
+        case .empty:
+            kindName = "empty"
+            operationName = ""
+        case .clock:
+            kindName = "clock"
+            operationName = "step"
         case .keys:
-            kind = "v2"
-            operation = Command.Operation(rawValue: payload.operation).map { "\($0)" } ?? "operation \(payload.operation)"
+            kindName = "v2"
+            operationName = Command.Operation(rawValue: payload.operation).map { "\($0)" } ?? "operation \(payload.operation)"
         case .membership:
-            kind = "membership"
+            kindName = "membership"
             switch MembershipCodec.decode(payload) {
-            case .add: operation = "addMember"
-            case .remove: operation = "removeMember"
-            case .update: operation = "updateMember"
-            case .publish: operation = "publish"
-            case .clusterVersion: operation = "clusterVersion"
-            case .format: operation = "format"
-            case .alarm: operation = "alarm"
-            case nil: operation = "operation \(payload.operation)"
+            case .add: operationName = "addMember"
+            case .remove: operationName = "removeMember"
+            case .update: operationName = "updateMember"
+            case .publish: operationName = "publish"
+            case .clusterVersion: operationName = "clusterVersion"
+            case .format: operationName = "format"
+            case .alarm: operationName = "alarm"
+            case nil: operationName = "operation \(payload.operation)"
             }
         case .v2Auth:
-            kind = "v2Auth"
-            operation = V2AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
+            kindName = "v2Auth"
+            operationName = V2AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
         case .mvcc:
-            kind = "v3"
-            operation = MVCCCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
+            kindName = "v3"
+            operationName = MVCCCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
         case .v3Auth:
-            kind = "v3Auth"
-            operation = V3AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
-        case nil: (kind, operation) = ("kind \(payload.kind)", "operation \(payload.operation)")
+            kindName = "v3Auth"
+            operationName = V3AuthCodec.name(ofOperation: payload.operation) ?? "operation \(payload.operation)"
+        case nil:
+            kindName = "kind \(payload.kind)"
+            operationName = "operation \(payload.operation)"
         }
     }
 }

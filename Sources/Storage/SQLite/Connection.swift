@@ -243,7 +243,7 @@ package final class Connection {
         let code = extended & 0xff == result & 0xff ? extended : result
         var systemError = handle == nil ? 0 : sqlite3_system_errno(handle)
         // SQLITE_IOERR_WRITE may mean an exceeded disk quota, but the connection does not record that errno.
-        if code == 778, systemError == 0, let handle {
+        if code == ResultCode.ioErrorWrite, systemError == 0, let handle {
             systemError = etclite_sqlite_write_errno(handle, sql == "checkpoint" ? 1 : 0)
         }
         return StorageError(extendedCode: code, message: message, file: path, sql: sql, systemError: systemError)

@@ -1,3 +1,4 @@
+import CSQLite
 import CVFS
 import Glibc
 
@@ -96,7 +97,7 @@ extension Connection {
         try execute("SELECT 1 FROM sqlite_schema LIMIT 1")
         var index = etclite_wal_index()
         guard etclite_wal_read_index(handle, &index) != 0, index.frames == numbers.count else {
-            throw StorageError(extendedCode: 10, message: "SQLite has not accepted the pages in the WAL", file: path)
+            throw StorageError(extendedCode: SQLITE_IOERR, message: "SQLite has not accepted the pages in the WAL", file: path)
         }
     }
 }

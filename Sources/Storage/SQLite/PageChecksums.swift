@@ -1,3 +1,4 @@
+import CSQLite
 import CVFS
 import Glibc
 
@@ -29,7 +30,7 @@ extension Connection {
         } catch { throw error }
         guard etclite_page_checksum_stamp(path) == 0 else {
             throw StorageError(
-                extendedCode: 10, message: "cannot write the page checksums", file: path, systemError: errno)
+                extendedCode: SQLITE_IOERR, message: "cannot write the page checksums", file: path, systemError: errno)
         }
     }
 }

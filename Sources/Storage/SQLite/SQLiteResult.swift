@@ -1,4 +1,5 @@
 import CSQLite
+import Glibc
 
 /// A failed call to SQLite, with the file and statement involved. `StorageError` classifies it. For the codes, see
 /// sqlite.org/rescode.html.
@@ -31,18 +32,20 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
 
     /// `SQLITE_IOERR_SHMSIZE`: the WAL index (`-shm`) could not grow. SQLite does not keep the errno, but a full disk is the only
     /// likely cause.
-    private var isWALIndexOutOfSpace: Bool { extendedCode == 4874 }
+    private var isWALIndexOutOfSpace: Bool { extendedCode == ResultCode.ioErrorSharedMemorySize }
 
-    /// Matches `ENOSPC`, `EDQUOT`, and `EFBIG` (the process's file size limit, `ulimit -f`).
-    package static func isOutOfSpace(systemError: Int32) -> Bool { [28, 122, 27].contains(systemError) }
+    /// `EFBIG` comes from the process's file size limit, `ulimit -f`.
+    package static func isOutOfSpace(systemError: Int32) -> Bool { [ENOSPC, EDQUOT, EFBIG].contains(systemError) }
 
-    /// `SQLITE_IOERR_WRITE`, `SQLITE_IOERR_TRUNCATE`, a failed sync, or a file that there was no space to create.
+    /// A failed write, truncation or sync, or a file that there was no space to create.
     var isFailedWrite: Bool {
-        extendedCode == 778 || extendedCode == 1546 || isFailedSync || SQLiteResult.isOutOfSpace(systemError: systemError)
+        extendedCode == ResultCode.ioErrorWrite || extendedCode == ResultCode.ioErrorTruncate || isFailedSync
+            || SQLiteResult.isOutOfSpace(systemError: systemError)
     }
 
-    /// `SQLITE_IOERR_FSYNC` or `SQLITE_IOERR_DIR_FSYNC`.
-    private var isFailedSync: Bool { extendedCode == 1034 || extendedCode == 1290 }
+    private var isFailedSync: Bool {
+        extendedCode == ResultCode.ioErrorFsync || extendedCode == ResultCode.ioErrorDirectoryFsync
+    }
 
     /// Whether the file is corrupt or not a database.
     package var isCorruption: Bool { code == SQLITE_CORRUPT || code == SQLITE_NOTADB || extendedCode == pageChecksumErrorCode }

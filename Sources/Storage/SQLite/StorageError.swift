@@ -22,8 +22,8 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     /// Classifies a result of SQLite. For the parameters, see `SQLiteResult`.
     package init(extendedCode: Int32, message: String, file: String, sql: String? = nil, systemError: Int32 = 0) {
         let error = SQLiteResult(extendedCode: extendedCode, message: message, file: file, sql: sql, systemError: systemError)
-        // SQLITE_CONSTRAINT_PRIMARYKEY: a stale page has brought back a row. Healing checks the file before it replaces it.
-        let isStaleRow = error.extendedCode == 1555 && error.file.hasSuffix("/member/tree.db")
+        // A stale page has brought back a row. Healing checks the file before it replaces it.
+        let isStaleRow = extendedCode == ResultCode.constraintPrimaryKey && error.file.hasSuffix("/member/tree.db")
         if error.isDiskFull {
             self = .diskFull(error.description)
         } else if error.isLocked {

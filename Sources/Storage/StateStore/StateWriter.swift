@@ -452,7 +452,8 @@ extension StateWriter {
         try connection.checkpoint(.truncate)
         guard try connection.text("PRAGMA journal_mode=DELETE") == "delete" else {
             throw StorageError(
-                extendedCode: 5, message: "a reader still has the file open", file: path, sql: "PRAGMA journal_mode")
+                extendedCode: ResultCode.busy, message: "a reader still has the file open", file: path,
+                sql: "PRAGMA journal_mode")
         }
         connection.close()
         try FileOperations.remove(path + "-wal")

@@ -84,13 +84,13 @@ struct LogCommand: ParsableCommand {
         let time = payload.time == 0 ? "-" : TimeText.exact(payload.time)
         let client = payload.client.isEmpty ? "-" : SafeText.escaped(payload.client)
         var columns = ["\(line.entry.index)", "\(line.entry.term)", time, client]
-        columns.append(line.operation.isEmpty ? line.kind : line.operation)
+        columns.append(line.operationName.isEmpty ? line.kindName : line.operationName)
         if !payload.path.isEmpty || line.command != nil {
             columns.append(payload.path.isEmpty ? "/" : SafeText.escaped(payload.path))
         }
         if line.command?.isDirectory == true { columns.append("(directory)") }
         // A transaction's entry shows one of its values, which it need not have written.
-        if !payload.value.isEmpty, line.operation != "txn" || line.outcome == nil {
+        if !payload.value.isEmpty, !line.isTransaction || line.outcome == nil {
             columns.append(line.hasKeyValue ? format(value: line.value) : SafeText.escaped(line.value))
         }
         return (columns + [outcome(of: line)].compactMap { $0 }).joined(separator: " ")
@@ -114,7 +114,7 @@ struct LogCommand: ParsableCommand {
         if count > changes.count { changes.append("and \(count - changes.count) more") }
         let list = changes.joined(separator: ", ")
         switch line.outcome {
-        case nil: return line.kind == "empty" ? nil : "(no recorded outcome)"
+        case nil: return line.kind == .empty ? nil : "(no recorded outcome)"
         case .denied: return "=> failed: permission denied"
         case .rejected: return "=> failed: rejected"
         case .comparisonFailed: return "=> failed: comparison" + (count == 0 ? "" : "; else: " + list)
@@ -122,7 +122,7 @@ struct LogCommand: ParsableCommand {
             if count == 0 { return line.isKeyRequest ? "=> no change" : nil }
             let payload = line.entry.payload
             let isAsRequested = count == 1 && first[0].key == payload.path && (first[0].after?.value ?? []) == payload.value
-            return isAsRequested && line.operation != "txn" ? nil : "=> " + list
+            return isAsRequested && !line.isTransaction ? nil : "=> " + list
         }
     }
 }
@@ -143,7 +143,7 @@ extension LogListing.Line {
         var json: JSONValue = [
             "index": entry.index.value, "term": entry.term.value, "time": TimeText.json(payload.time),
             "user": user.map(JSONBytes.init), "client": JSONValue.string(address),
-            "request": payload.request, "kind": kind, "operation": operation,
+            "request": payload.request, "kind": kindName, "operation": operationName,
             "knownCommitted": isKnownCommitted, "outcome": outcomeName, "key": JSONBytes(payload.path),
         ]
         json = json.adding(.contents(value))

@@ -29,15 +29,21 @@ package enum JSONValue: Equatable, Sendable {
         return try reader.parseDocument()
     }
 
-    /// Go's name for the value's type.
-    package var kind: String {
+    /// The type of a value. It prints as Go names it.
+    package enum Kind: String, Sendable, CustomStringConvertible {
+        case null, bool, number, string, array, object
+
+        package var description: String { rawValue }
+    }
+
+    package var kind: Kind {
         switch self {
-        case .null: "null"
-        case .bool: "bool"
-        case .number: "number"
-        case .string: "string"
-        case .array: "array"
-        case .object: "object"
+        case .null: .null
+        case .bool: .bool
+        case .number: .number
+        case .string: .string
+        case .array: .array
+        case .object: .object
         }
     }
 

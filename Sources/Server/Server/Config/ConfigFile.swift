@@ -183,14 +183,14 @@ struct ConfigFile {
             }
             return value ? "true" : "false"
         case .unsigned, .signed, .milliseconds, .size:
-            guard jsonType(node) == "number" else { throw wrongType(node, target) }
+            guard jsonType(node) == .number else { throw wrongType(node, target) }
             guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
             return text
         case .duration, .durationWithDays:
             // A file that etcd accepts may have a unit, under a key that its release does not know.
-            if jsonType(node) == "string", OptionValue.validationError(text, option.kind) == nil { return text }
+            if jsonType(node) == .string, OptionValue.validationError(text, option.kind) == nil { return text }
             // The file has integer nanoseconds, whereas a flag needs a unit.
-            guard jsonType(node) == "number", let nanoseconds = OptionValue.signed(text) else {
+            guard jsonType(node) == .number, let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)
             }
             return "\(nanoseconds)ns"
@@ -199,7 +199,7 @@ struct ConfigFile {
             guard text.isEmpty || choices.contains(text) else { throw badChoice(option, text) }
             return text
         case .text, .path, .list, .urls, .origins, .featureGates, .address, .bindAddress:
-            guard jsonType(node) == "string" else { throw wrongType(node, target) }
+            guard jsonType(node) == .string else { throw wrongType(node, target) }
             guard let problem = OptionValue.validationError(text, option.kind) else { return text }
             if option.kind == .featureGates { throw .verification(problem) }
             throw .plain("unexpected error setting up \(option.name): \(problem)")
@@ -226,16 +226,16 @@ struct ConfigFile {
         }
     }
 
-    private func jsonType(_ node: YAMLNode) -> String {
-        if node.mapping != nil { return "object" }
-        if node.sequence != nil { return "array" }
-        if node.bool != nil { return "bool" }
-        return node.isNumber ? "number" : "string"
+    private func jsonType(_ node: YAMLNode) -> JSONValue.Kind {
+        if node.mapping != nil { return .object }
+        if node.sequence != nil { return .array }
+        if node.bool != nil { return .bool }
+        return node.isNumber ? .number : .string
     }
 
     private func wrongType(_ node: YAMLNode, _ target: String, showing text: String = "") -> StartupError {
         let type = jsonType(node)
-        let shown = text.isEmpty ? type : "\(type) \(text)"
+        let shown = text.isEmpty ? type.description : "\(type) \(text)"
         return .verification(
             "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal \(shown) into \(target)")
     }

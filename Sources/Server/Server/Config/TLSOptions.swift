@@ -4,6 +4,13 @@ import TLS
 
 /// Reads and validates the TLS options: unprefixed for clients, prefixed with `peer-` for peers.
 enum TLSOptions {
+    /// The raw values appear in messages.
+    private enum Side: String {
+        case client, peer
+
+        var optionPrefix: String { self == .peer ? "peer-" : "" }
+    }
+
     /// Options that restrict who may connect or that turn encryption on. None of them may be dropped with a mere warning.
     static let securityOptions = Set(
         restrictions("") + restrictions("peer-") + ["tls-min-version", "cipher-suites", "host-whitelist", "cors"]
@@ -140,14 +147,16 @@ enum TLSOptions {
             StartupLogEvent(.warning, "embed", "--cipher-suites: \($0.name) is too weak and is not offered")
         }
         func warn(_ text: String) { notices.log(.warning, text, label: "embed") }
-        for (prefix, kind, urls) in [
-            ("", "client", settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls")),
-            ("peer-", "peer", settings.urls("listen-peer-urls")),
+        for (side, urls) in [
+            (Side.client, settings.urls("listen-client-urls") + settings.urls("listen-client-http-urls")),
+            (Side.peer, settings.urls("listen-peer-urls")),
         ] {
+            let prefix = side.optionPrefix
+            let kind = side.rawValue
             if settings.boolean(prefix + "auto-tls"), settings.isGiven(prefix + "cert-file") {
                 warn("ignoring \(kind) auto TLS since certs given")
             }
-            let tls = prefix.isEmpty ? clients(settings) : peers(settings)
+            let tls = side == .client ? clients(settings) : peers(settings)
             if tls.requiresCertificate, tls.trustedCAFile == nil {
                 warn(
                     "--\(prefix)client-cert-auth without --\(prefix)trusted-ca-file accepts certificates from every CA that the system trusts"
@@ -164,7 +173,7 @@ enum TLSOptions {
                         "The scheme of \(kind) url \(url.text) is HTTP while client cert auth (--\(prefix)client-cert-auth) is enabled. "
                             + "Ignored client cert auth for this url.")
                 }
-                guard kind == "peer", !url.scheme.isSocketFile, !url.isLoopback else { continue }
+                guard side == .peer, !url.scheme.isSocketFile, !url.isLoopback else { continue }
                 warn(
                     "\(url.text) accepts peers without TLS: any host that reaches it can read all data and act as a member. Use https and "
                         + "--peer-client-cert-auth, or an isolated network.")

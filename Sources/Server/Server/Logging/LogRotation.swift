@@ -35,7 +35,7 @@ extension LogRotation {
             guard case .bool(let flag) = value else { throw invalid("\(name) must be true or false") }
             return flag
         }
-        guard object.kind == "object" || object == .null else { throw invalid("it must be an object") }
+        guard object.kind == .object || object == .null else { throw invalid("it must be an object") }
         self.init()
         let megabytes = try number("maxsize")
         if megabytes > 0 { maxBytes = megabytes << 20 }

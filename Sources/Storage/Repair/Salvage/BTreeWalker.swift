@@ -95,9 +95,12 @@ private struct BTreePage {
     init?(_ file: PageFile, _ number: UInt32) {
         // Page 1 begins with the file header.
         let start = number == 1 ? 100 : 0
-        guard let bytes = file.page(number), [2, 5, 10, 13].contains(bytes[start]) else { return nil }
-        (self.bytes, isLeaf, hasRowIDs) = (bytes, bytes[start] & 8 != 0, bytes[start] & 1 != 0)
-        let (pointers, count) = (start + (isLeaf ? 8 : 12), Int(bytes.bigEndian(at: start + 3, count: 2)))
+        guard let bytes = file.page(number), let type = BTreePageType(rawValue: bytes[start]) else { return nil }
+        self.bytes = bytes
+        isLeaf = type.isLeaf
+        hasRowIDs = type.hasRowIDs
+        let pointers = start + type.headerBytes
+        let count = Int(bytes.bigEndian(at: start + 3, count: 2))
         guard pointers + 2 * count <= PageFile.usableBytes else { return nil }
         cells = (0..<count).map { Int(bytes.bigEndian(at: pointers + 2 * $0, count: 2)) }
         lastChild = bytes.bigEndian(at: start + 8, count: 4)

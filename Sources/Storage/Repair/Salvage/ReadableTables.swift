@@ -87,8 +87,8 @@ final class ReadableTables {
     /// Returns false if the row does not fit the table, as when the file mixes pages of two transactions.
     private func insert(_ row: [SQLValue], _ sql: String) throws(StorageError) -> Bool {
         do { try run(sql, row) } catch {
-            // SQLITE_CONSTRAINT, SQLITE_MISMATCH
-            guard case .sqlite(let result) = error, [19, 20].contains(result.code) else { throw error }
+            let mismatches = [ResultCode.constraint, ResultCode.mismatch]
+            guard case .sqlite(let result) = error, mismatches.contains(result.code) else { throw error }
             return false
         }
         return true

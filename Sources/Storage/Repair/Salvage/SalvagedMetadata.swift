@@ -1,5 +1,6 @@
 import Auth
 import Codec
+import History
 import Members
 import StateStore
 import StorageFiles
@@ -80,10 +81,11 @@ struct SalvagedMetadata {
                     + "\(SalvagedMetadata.secondsOfLostLease) s, and those without keys may be missing")
         }
         let apis = [
-            ("v2", hasAllV2Access, access.v2.isEnabled, access.v2.user(BuiltIn.root) != nil),
-            ("v3", hasAllV3Access, access.v3.isEnabled, access.v3.isRoot(BuiltIn.root)),
+            (KeySpace.v2, hasAllV2Access, access.v2.isEnabled, access.v2.user(BuiltIn.root) != nil),
+            (KeySpace.v3, hasAllV3Access, access.v3.isEnabled, access.v3.isRoot(BuiltIn.root)),
         ]
-        for (api, isComplete, isEnabled, hasRoot) in apis where !isComplete {
+        for (space, isComplete, isEnabled, hasRoot) in apis where !isComplete {
+            let api = "v\(space.rawValue)"
             guard isEnabled, !hasRoot else {
                 problems.append(
                     "the \(api) users and roles are partly unreadable, so some users, roles or permissions may be missing; "
@@ -96,7 +98,7 @@ struct SalvagedMetadata {
                         + "authentication is off, run this command again with --without-auth, start the member on loopback only, "
                         + "and create the users again before clients connect")
             }
-            if api == "v2" {
+            if space == .v2 {
                 access.v2 = V2AuthStore()
             } else {
                 access.v3 = V3AuthStore()

@@ -92,7 +92,7 @@ package final class CleanPages {
     // MARK: B-tree pages (1.6) and overflow pages (1.7)
 
     private struct Header {
-        let type: UInt8
+        let type: BTreePageType
         let firstFreeblock: Int
         let contentStart: Int
         let cellPointers: Range<Int>
@@ -100,14 +100,15 @@ package final class CleanPages {
 
     private func header(of page: [UInt8], _ number: Int) throws(StorageError) -> Header {
         let start = number == 1 ? 100 : 0
-        let (type, content) = (page[start], page.number(at: start + 5, bytes: 2))
-        let pointers = start + (type & 8 != 0 ? 8 : 12)
+        guard let type = BTreePageType(rawValue: page[start]) else { throw corruption(number, "its header is invalid") }
+        let content = page.number(at: start + 5, bytes: 2)
+        let pointers = start + type.headerBytes
         let header = Header(
             type: type, firstFreeblock: page.number(at: start + 1, bytes: 2), contentStart: content == 0 ? 65536 : content,
             cellPointers: pointers..<pointers + 2 * page.number(at: start + 3, bytes: 2))
-        guard type == 2 || type == 5 || type == 10 || type == 13, header.cellPointers.upperBound <= header.contentStart,
-            header.contentStart <= usableBytes
-        else { throw corruption(number, "its header is invalid") }
+        guard header.cellPointers.upperBound <= header.contentStart, header.contentStart <= usableBytes else {
+            throw corruption(number, "its header is invalid")
+        }
         return header
     }
 
@@ -133,13 +134,13 @@ package final class CleanPages {
         }
         let owner = try verifiedPage(link.parent)
         let header = try header(of: owner, link.parent)
-        let most = header.type == 13 ? usableBytes - 35 : (usableBytes - 12) * 64 / 255 - 23
+        let most = header.type == .tableLeaf ? usableBytes - 35 : (usableBytes - 12) * 64 / 255 - 23
         let least = (usableBytes - 12) * 32 / 255 - 23
         for pointer in stride(from: header.cellPointers.lowerBound, to: header.cellPointers.upperBound, by: 2) {
-            var offset = owner.number(at: pointer, bytes: 2) + (header.type == 2 ? 4 : 0)
+            var offset = owner.number(at: pointer, bytes: 2) + (header.type == .indexInterior ? 4 : 0)
             let size = owner.varint(at: &offset)
             guard size > most else { continue }
-            if header.type == 13 { _ = owner.varint(at: &offset) }
+            if header.type == .tableLeaf { _ = owner.varint(at: &offset) }
             let fitting = least + (size - least) % (usableBytes - 4)
             let local = fitting <= most ? fitting : least
             let rest = size - local - earlierPages * (usableBytes - 4)

@@ -183,9 +183,9 @@ extension DataDirectory {
             // The first read establishes the snapshot.
             _ = try connection.integer("SELECT count(*) FROM sqlite_schema")
         } catch {
-            // SQLITE_CANTOPEN
             let parent = FileOperations.directoryOf(file)
-            guard case .sqlite(let result) = error, result.code == 14, access(parent, W_OK) != 0 else { throw error }
+            guard case .sqlite(let result) = error, result.code == ResultCode.cannotOpen, access(parent, W_OK) != 0
+            else { throw error }
             throw .rejected(
                 "\(file) has a WAL, but \(parent) is not writable; copy the directory to a writable location and inspect the copy"
             )

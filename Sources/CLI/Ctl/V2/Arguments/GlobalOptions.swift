@@ -9,7 +9,10 @@ package struct GlobalOptions: Sendable {
     let discoveryDomain: String?
     let isInsecureDiscoveryAllowed: Bool
     let skipsSync: Bool
+    /// `--output` as given.
     let output: String
+    /// Nil if `output` names no format.
+    var format: ResponseFormat? { ResponseFormat(rawValue: output) }
     let isDebug: Bool
     /// The timeout for each response header; zero disables it.
     let requestTimeout: Duration

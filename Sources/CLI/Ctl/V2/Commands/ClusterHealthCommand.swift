@@ -18,17 +18,21 @@ enum ClusterHealthCommand {
         while true {
             var healthyCount = 0
             for member in members where await isHealthy(member, client.http, invocation) { healthyCount += 1 }
-            let verdict =
-                healthyCount == 0 ? "unavailable" : healthyCount == members.count ? "healthy" : "degraded"
-            let colour: OutputStyle.Colour = verdict == "healthy" ? .green : verdict == "degraded" ? .yellow : .red
-            invocation.console.line(invocation.console.style.paint("cluster is \(verdict)", colour))
+            let verdict: Verdict = healthyCount == 0 ? .unavailable : healthyCount == members.count ? .healthy : .degraded
+            let colour: OutputStyle.Colour = verdict == .healthy ? .green : verdict == .degraded ? .yellow : .red
+            invocation.console.line(invocation.console.style.paint("cluster is \(verdict.rawValue)", colour))
             guard isForever else {
-                if verdict == "healthy" { return }
+                if verdict == .healthy { return }
                 throw CommandError(text: "", status: CommandError.clusterNotHealthy)
             }
             invocation.console.out("\nnext check after 10 second...\n\n")
             try await Task.sleep(for: checkInterval)
         }
+    }
+
+    /// The raw values are printed.
+    private enum Verdict: String {
+        case healthy, degraded, unavailable
     }
 
     /// Tries the member's client URLs in order until one responds, and prints the result.

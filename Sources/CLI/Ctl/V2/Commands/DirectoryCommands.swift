@@ -13,7 +13,7 @@ enum DirectoryCommands {
         {
             throw CommandError(text: error.text + v3Hint(invocation), status: error.status)
         }
-        guard invocation.options.output == "simple" else { return invocation.print(response) }
+        guard invocation.options.format == .simple else { return invocation.print(response) }
         var lines = response.node.isDirectory ? "" : response.node.key + "\n"
         for node in response.node.nodes ?? [] {
             append(node, marksDirectories: flags.bool("p"), invocation.console.style, to: &lines)
@@ -51,7 +51,7 @@ enum DirectoryCommands {
     ) async throws {
         let response = try await invocation.send(
             .put(invocation.key(), form: invocation.form(), query: query, isOneShot: isOneShot))
-        if invocation.options.output != "simple" { invocation.print(response) }
+        if invocation.options.format != .simple { invocation.print(response) }
     }
 
     /// Appends the paths of a node and its descendants, one per line.

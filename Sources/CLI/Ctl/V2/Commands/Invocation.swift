@@ -56,8 +56,8 @@ package struct Invocation: Sendable {
 
     /// Prints the response. An unknown format is only a warning, because the operation has already succeeded.
     func print(_ response: KeyResponse) {
-        if let text = ResponseFormat.text(of: response, format: options.output) {
-            console.out(text)
+        if let format = options.format {
+            console.out(format.text(of: response))
         } else {
             console.errorLine("Unsupported output format: \(options.output)")
         }
@@ -66,7 +66,7 @@ package struct Invocation: Sendable {
     /// Deletes the key. The simple format prints nothing for a directory.
     func remove(query: [String: String]) async throws {
         let response = try await send(.delete(key(), query: query))
-        if !response.node.isDirectory || options.output != "simple" { print(response) }
+        if !response.node.isDirectory || options.format != .simple { print(response) }
     }
 
     /// Returns a client whose endpoints are synced with the cluster's member list, unless `--no-sync` is set.

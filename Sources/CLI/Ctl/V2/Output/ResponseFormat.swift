@@ -1,19 +1,20 @@
 import GoCompat
 
 /// The output formats for a v2 key response.
-enum ResponseFormat {
-    /// - Returns: Newline-terminated lines, or nil for an unknown format.
-    static func text(of response: KeyResponse, format: String) -> String? {
-        switch format {
-        case "simple" where response.action == "delete": "PrevNode.Value: \(response.previous?.value ?? "")\n"
-        case "simple": response.node.value + "\n"
-        case "extended": extended(response)
-        case "json": json(response) + "\n"
-        default: nil
+enum ResponseFormat: String {
+    case simple, extended, json
+
+    /// - Returns: Newline-terminated lines.
+    func text(of response: KeyResponse) -> String {
+        switch self {
+        case .simple where response.action == "delete": "PrevNode.Value: \(response.previous?.value ?? "")\n"
+        case .simple: response.node.value + "\n"
+        case .extended: Self.extendedText(response)
+        case .json: Self.jsonText(response) + "\n"
         }
     }
 
-    private static func extended(_ response: KeyResponse) -> String {
+    private static func extendedText(_ response: KeyResponse) -> String {
         var text = """
             Key: \(response.node.key)
             Created-Index: \(response.node.createdIndex)
@@ -25,17 +26,17 @@ enum ResponseFormat {
         return text
     }
 
-    private static func json(_ response: KeyResponse) -> String {
-        let previous = response.previous.map(json) ?? "null"
-        return "{\"action\":\(GoText.json(response.action)),\"node\":\(json(response.node)),\"prevNode\":\(previous)}"
+    private static func jsonText(_ response: KeyResponse) -> String {
+        let previous = response.previous.map(jsonText) ?? "null"
+        return "{\"action\":\(GoText.json(response.action)),\"node\":\(jsonText(response.node)),\"prevNode\":\(previous)}"
     }
 
     /// Re-encodes the node instead of copying the server's bytes, to match etcdctl's field order and nulls.
-    private static func json(_ node: KeyNode) -> String {
+    private static func jsonText(_ node: KeyNode) -> String {
         var text = "{\"key\":\(GoText.json(node.key))"
         if node.isDirectory { text += ",\"dir\":true" }
         text += ",\"value\":\(GoText.json(node.value))"
-        text += ",\"nodes\":" + (node.nodes.map { "[\($0.map(json).joined(separator: ","))]" } ?? "null")
+        text += ",\"nodes\":" + (node.nodes.map { "[\($0.map(jsonText).joined(separator: ","))]" } ?? "null")
         text += ",\"createdIndex\":\(node.createdIndex),\"modifiedIndex\":\(node.modifiedIndex)"
         if let expiration = node.expiration { text += ",\"expiration\":\(GoText.json(expiration))" }
         if node.ttl != 0 { text += ",\"ttl\":\(node.ttl)" }
