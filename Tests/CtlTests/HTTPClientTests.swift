@@ -34,7 +34,7 @@ struct HTTPClientTests {
         #expect(throws: HTTPClientError.unsupportedScheme("ftp")) { try HTTPURL(parsing: "ftp://h") }
         let encrypted = try HTTPURL(parsing: "https://h/x")
         #expect(
-            encrypted.address == .host("h", port: 443) && encrypted.isEncrypted && encrypted.scheme == "https"
+            encrypted.address == .host("h", port: 443) && encrypted.isEncrypted && encrypted.scheme == .https
                 && !plain.isEncrypted)
         #expect(try HTTPURL(parsing: "unixs:///run/s.sock").isEncrypted)
     }

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Endpoint discovery through DNS SRV records")
 struct SRVEndpointTests {
-    private static func target(_ scheme: String, _ port: Int) -> ServiceDiscovery.Target {
+    private static func target(_ scheme: EndpointURL.Scheme, _ port: Int) -> ServiceDiscovery.Target {
         .init(scheme: scheme, service: "etcd-client", host: "127.0.0.1", port: UInt16(port))
     }
 
@@ -20,7 +20,7 @@ struct SRVEndpointTests {
             let outcome = await etcdctl(["--no-sync", "-D", "example.test", "--endpoints", given] + flags + ["get", "k"]) {
                 domain in
                 #expect(domain == "example.test")
-                return [Self.target("http", isAllowed ? port : 1)]
+                return [Self.target(.http, isAllowed ? port : 1)]
             }
             #expect(outcome.status == 0 && outcome.out == "v\n", "\(outcome)")
             #expect(outcome.err == (isAllowed ? "" : "ignoring discovered insecure endpoint \"http://127.0.0.1.:1\"\n"))
@@ -34,7 +34,7 @@ struct SRVEndpointTests {
         } _: { server in
             let port = server.port
             let environment = ["ETCDCTL_DISCOVERY_SRV": "a.test", "ETCDCTL_INSECURE_DISCOVERY": "true"]
-            let outcome = await etcdctl(["--no-sync", "get", "k"], environment: environment) { _ in [Self.target("http", port)] }
+            let outcome = await etcdctl(["--no-sync", "get", "k"], environment: environment) { _ in [Self.target(.http, port)] }
             #expect(outcome == Outcome(out: "v\n", err: "", status: 0))
         }
         let none = await etcdctl(["-D", "a.test", "get", "k"]) { _ in

@@ -86,7 +86,7 @@ struct ClusterDiscoveryTests {
         return try SRVCluster(targets, name: "me", own: urls) { Set(Self.hosts[$0] ?? []) }
     }
 
-    private static func targets(_ scheme: String, _ hosts: [String]) -> [ServiceDiscovery.Target] {
+    private static func targets(_ scheme: EndpointURL.Scheme, _ hosts: [String]) -> [ServiceDiscovery.Target] {
         hosts.map { ServiceDiscovery.Target(scheme: scheme, service: "etcd-server", host: $0, port: 2380) }
     }
 
@@ -98,12 +98,12 @@ struct ClusterDiscoveryTests {
     func localRecordGetsMemberName(url: String, index: Int) throws {
         let names = (0...2).map { $0 == index ? "me" : String($0 < index ? $0 : $0 - 1) }
         let expected = zip(names, Self.three).map { "\($0)=http://\($1):2380" }.joined(separator: ",")
-        #expect(try cluster(Self.targets("http", Self.three), own: url).text == expected)
+        #expect(try cluster(Self.targets(.http, Self.three), own: url).text == expected)
     }
 
     @Test("A target with an invalid host name is reported as a startup error")
     func invalidSRVHostIsStartupError() throws {
-        let found = try SRVCluster(Self.targets("http", ["a b"]), name: "me", own: []) { _ in ["10.0.0.1"] }
+        let found = try SRVCluster(Self.targets(.http, ["a b"]), name: "me", own: []) { _ in ["10.0.0.1"] }
         let reason = #"parse "http://a b:2380": invalid character or port in host name"#
         #expect(throws: SRVCluster.failure(reason)) { try found.parse() }
     }
@@ -111,7 +111,7 @@ struct ClusterDiscoveryTests {
     @Test("An unresolvable target is skipped, a scheme mismatch is an error, and ports must match")
     func srvTargetsAreValidated() throws {
         let found = try cluster(
-            Self.targets("https", ["gone.example.test"] + Self.three), own: "https://infra2.example.test:2380")
+            Self.targets(.https, ["gone.example.test"] + Self.three), own: "https://infra2.example.test:2380")
         #expect(
             found.text
                 == "0=https://infra0.example.test:2380,1=https://infra1.example.test:2380,me=https://infra2.example.test:2380")
@@ -121,17 +121,17 @@ struct ClusterDiscoveryTests {
             throws: SRVCluster.failure(
                 "bootstrap at https://infra0.example.test:2380 from DNS for etcd-server has scheme mismatch with expected peer http://mine:2380"
             )
-        ) { try cluster(Self.targets("https", Self.three), own: "http://mine:2380") }
-        #expect(try !cluster(Self.targets("http", Self.three), own: "http://mine:2381").text.contains("me="))
+        ) { try cluster(Self.targets(.https, Self.three), own: "http://mine:2380") }
+        #expect(try !cluster(Self.targets(.http, Self.three), own: "http://mine:2381").text.contains("me="))
         #expect(throws: SRVCluster.failure("lookup unknown: no such host")) {
-            try cluster(Self.targets("http", Self.three), own: "http://unknown:2380")
+            try cluster(Self.targets(.http, Self.three), own: "http://unknown:2380")
         }
-        #expect(throws: StartupError.self) { try cluster(Self.targets("http", ["gone.example.test"]), own: "http://mine:2380") }
+        #expect(throws: StartupError.self) { try cluster(Self.targets(.http, ["gone.example.test"]), own: "http://mine:2380") }
     }
 
     @Test("Members from SRV records get etcd's IDs, derived from URLs and token")
     func srvMembersGetEtcdIDs() throws {
-        let text = try cluster(Self.targets("https", Self.three), own: "https://infra0.example.test:2380").text
+        let text = try cluster(Self.targets(.https, Self.three), own: "https://infra0.example.test:2380").text
         let configuration = LaunchResult([
             "--name=me", "--initial-advertise-peer-urls=https://infra0.example.test:2380",
             "--initial-cluster-token=etcd-cluster-1",

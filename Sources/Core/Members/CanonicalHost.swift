@@ -2,6 +2,9 @@
 ///
 /// Use them only for comparison. Stored URLs must keep their original form, because member IDs are computed from them. Names are
 /// not resolved, not even `localhost`; a caller with a resolver may compare further.
+///
+/// It does not use `inet_pton`: `MembershipRules` compares URLs when an entry is applied, so every member must get the
+/// same result, whatever its C library. `inet_pton` also rejects forms that a resolver accepts, such as `127.1`.
 package enum CanonicalHost {
     /// Canonicalizes `scheme://host:port`. Other strings, such as socket paths, are returned unchanged.
     package static func canonical(url: String) -> String {

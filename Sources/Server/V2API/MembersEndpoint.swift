@@ -136,14 +136,16 @@ package final class MembersEndpoint {
             throw .badRequest("json: cannot unmarshal \(value.kind) into Go struct field .peerURLs of type []string")
         }
         if urls.isEmpty { throw .badRequest("no valid URLs given") }
-        if urls.count > PeerURL.maxCount { throw .badRequest("more than \(PeerURL.maxCount) URLs given") }
+        if urls.count > MemberURL.maxPeerURLs {
+            throw .badRequest("more than \(MemberURL.maxPeerURLs) URLs given")
+        }
         var texts: [String] = []
         for url in urls {
             guard case .string(let bytes) = url else {
                 throw .badRequest("json: cannot unmarshal \(url.kind) into Go struct field .peerURLs of type string")
             }
             let text = Blanks.trimmed(String(decoding: bytes, as: UTF8.self))
-            if let reason = PeerURL.validationError(text) { throw .badRequest(reason) }
+            if let reason = MemberURL.validationError(ofPeerURL: text) { throw .badRequest(reason) }
             texts.append(text)
         }
         return texts

@@ -1,11 +1,12 @@
 /// The URL of a member, split by the rules of Go's `net/url`, with etcd's error messages. The caller validates the host and the
 /// port, because a listener accepts other values than a peer does.
 package struct MemberURL: Sendable {
-    package enum Scheme: String, Sendable {
+    package enum Scheme: String, Sendable, CustomStringConvertible {
         case http, https, unix, unixs
 
         package var isEncrypted: Bool { self == .https || self == .unixs }
         package var isSocketFile: Bool { self == .unix || self == .unixs }
+        package var description: String { rawValue }
     }
 
     package struct Invalid: Error, Equatable {
@@ -68,4 +69,35 @@ package struct MemberURL: Sendable {
     private static func syntaxError(_ text: String, _ reason: String) -> Invalid {
         Invalid(text: "parse \(GoFormat.quoted(text)): \(reason)")
     }
+}
+
+/// The rules for the peer URLs that are received through the API.
+extension MemberURL {
+    /// The most URLs of one member.
+    package static let maxPeerURLs = 64
+    private static let maxPeerURLBytes = 1024
+
+    /// Returns etcd's error message, or nil if the URL is valid.
+    ///
+    /// An accepted URL is printable ASCII, so it is safe in a line of a Raft log entry or of a log file.
+    package static func validationError(ofPeerURL text: String) -> String? {
+        guard text.utf8.count <= maxPeerURLBytes else { return "URL is longer than \(maxPeerURLBytes) bytes" }
+        do throws(Invalid) { try MemberURL(parsing: text).validateForPeer() } catch { return error.text }
+        return nil
+    }
+
+    private func validateForPeer() throws(Invalid) {
+        guard authority.utf8.allSatisfy(Self.isAddressByte) else { throw syntaxError("invalid character in host name") }
+        if !scheme.isSocketFile {
+            guard let (host, suffix) = HostAndPort.split(authority), !host.isEmpty, suffix.hasPrefix(":") else {
+                throw formError
+            }
+            let port = suffix.dropFirst()
+            guard !port.isEmpty, !port.contains(":") else { throw formError }
+            guard let number = HostAndPort.port(port), number > 0 else { throw portError(port) }
+        }
+        guard tail.isEmpty else { throw pathError }
+    }
+
+    private static func isAddressByte(_ byte: UInt8) -> Bool { (0x21..<0x7f).contains(byte) && byte != UInt8(ascii: "\"") }
 }

@@ -1,14 +1,16 @@
+import GoCompat
+
 /// Finds the servers of a domain through SRV records: `_etcd-server-ssl._tcp.example.com` for https and
 /// `_etcd-server._tcp.example.com` for http.
 package enum ServiceDiscovery {
     package struct Target: Equatable, Sendable {
-        package let scheme: String
+        package let scheme: MemberURL.Scheme
         /// For example `etcd-server-ssl`.
         package let service: String
         package let host: String
         package let port: UInt16
 
-        package init(scheme: String, service: String, host: String, port: UInt16) {
+        package init(scheme: MemberURL.Scheme, service: String, host: String, port: UInt16) {
             (self.scheme, self.service, self.host, self.port) = (scheme, service, host, port)
         }
 
@@ -19,7 +21,7 @@ package enum ServiceDiscovery {
     package static func secure(_ targets: [Target], allowInsecure isInsecureAllowed: Bool) -> (
         targets: [Target], ignored: [String]
     ) {
-        func isAccepted(_ target: Target) -> Bool { isInsecureAllowed || target.scheme == "https" }
+        func isAccepted(_ target: Target) -> Bool { isInsecureAllowed || target.scheme == .https }
         let ignored = targets.filter { !isAccepted($0) }
         return (
             targets.filter(isAccepted),
@@ -49,7 +51,7 @@ package enum ServiceDiscovery {
         var targets: [Target] = []
         var reasons: [(String, String)] = []
         let end = suffix.isEmpty ? "" : "-" + suffix
-        for (scheme, name) in [("https", "\(service)-ssl\(end)"), ("http", service + end)] {
+        for (scheme, name) in [(MemberURL.Scheme.https, "\(service)-ssl\(end)"), (.http, service + end)] {
             do {
                 let records = try resolver.srvRecords("_\(name)._tcp.\(domain)").sorted {
                     ($0.target, $0.port) < ($1.target, $1.port)

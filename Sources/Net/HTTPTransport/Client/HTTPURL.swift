@@ -30,24 +30,23 @@ package struct HTTPURL: Equatable, Sendable {
         guard let schemeEnd = text.firstRange(of: "://") else {
             throw .malformedURL(text, reason: "missing protocol scheme")
         }
-        let scheme = text[..<schemeEnd.lowerBound].lowercased()
+        let schemeName = text[..<schemeEnd.lowerBound].lowercased()
+        guard let scheme = MemberURL.Scheme(rawValue: schemeName) else { throw .unsupportedScheme(schemeName) }
         let rest = text[schemeEnd.upperBound...]
         self.text = text
-        isEncrypted = scheme == "https" || scheme == "unixs"
+        isEncrypted = scheme.isEncrypted
         switch scheme {
-        case "http", "https":
+        case .http, .https:
             let (authority, tail) = MemberURL.splitAuthority(rest)
             let target = tail.prefix { $0 != "#" }
             self.address = try Self.hostAndPort(authority, in: text, defaultPort: isEncrypted ? 443 : 80)
             self.hostHeader = String(authority)
             self.target = target.hasPrefix("?") ? "/" + target : String(target)
-        case "unix", "unixs":
+        case .unix, .unixs:
             guard !rest.isEmpty else { throw .malformedURL(text, reason: "missing socket path") }
             self.address = .unixSocket(path: String(rest))
             self.hostHeader = "localhost"
             self.target = ""
-        default:
-            throw .unsupportedScheme(scheme)
         }
     }
 
@@ -78,11 +77,10 @@ package struct HTTPURL: Equatable, Sendable {
         return copy
     }
 
-    /// `http`, `https`, `unix` or `unixs`.
-    package var scheme: String {
+    package var scheme: MemberURL.Scheme {
         switch address {
-        case .host: isEncrypted ? "https" : "http"
-        case .unixSocket: isEncrypted ? "unixs" : "unix"
+        case .host: isEncrypted ? .https : .http
+        case .unixSocket: isEncrypted ? .unixs : .unix
         }
     }
 

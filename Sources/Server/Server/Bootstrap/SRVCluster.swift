@@ -39,7 +39,7 @@ struct SRVCluster {
                 endpoint.url.port == target.port
                     && (endpoint.url.host == target.host || !endpoint.addresses.isDisjoint(with: found))
             }
-            if let match, match.url.scheme.rawValue != target.scheme {
+            if let match, match.url.scheme != target.scheme {
                 throw Self.failure(
                     "bootstrap at \(url) from DNS for \(target.service) has scheme mismatch with expected peer \(match.url.text)")
             }

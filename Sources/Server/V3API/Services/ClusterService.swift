@@ -88,9 +88,9 @@ final class ClusterService {
     }
 
     private static func validatePeerURLs(_ urls: [String]) throws(V3Error) -> [String] {
-        guard (1...PeerURL.maxCount).contains(urls.count) else { throw .memberURLsInvalid }
+        guard (1...MemberURL.maxPeerURLs).contains(urls.count) else { throw .memberURLsInvalid }
         let urls = urls.map(Blanks.trimmed)
-        if urls.contains(where: { PeerURL.validationError($0) != nil }) { throw .memberURLsInvalid }
+        if urls.contains(where: { MemberURL.validationError(ofPeerURL: $0) != nil }) { throw .memberURLsInvalid }
         return urls
     }
 
