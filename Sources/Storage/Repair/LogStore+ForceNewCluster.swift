@@ -41,8 +41,10 @@ extension LogStore {
             next = next.next
             return Timeline.fork(change, index: next, term: term)
         }
+        assert(!entries.isEmpty, "force: an entry starts the new timeline")
         Failpoint.hit("force.begin")
         try write(HardState(term: term, vote: identity.member, commit: next), entries)
+        assert(tail.position.index <= committed, "force: the whole log is committed")
         Failpoint.hit("force.logged")
         return isChanged
     }

@@ -14,6 +14,7 @@ package struct AppliedTimes: Sendable {
             // Each pair keeps its earlier time, so that no wait is understated.
             samples = stride(from: 0, to: samples.count, by: 2).map { (samples[$0 + 1].index, samples[$0].time) }
         }
+        assert(samples.count < Self.maxSamples, "archive: merging pairs has made room for a sample")
         samples.append((index, now))
     }
 

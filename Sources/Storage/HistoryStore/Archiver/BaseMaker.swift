@@ -80,6 +80,7 @@ struct BaseMaker {
     func removeLeftovers() { for path in [historyPath, historyPath + ".partial"] { try? FileOperations.remove(path) } }
 
     mutating func start(for purpose: Purpose, bytes: Int, at now: MonotonicTime) {
+        precondition(running == nil && staged == nil, "history: base snapshots are made one at a time")
         // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
         // snapshots and, in the end, writes. The factor leaves room for its compressed copy, or a snapshot.
         let isShort =

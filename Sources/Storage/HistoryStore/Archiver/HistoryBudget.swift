@@ -102,6 +102,8 @@ struct RecentSpace {
         if peaks.isEmpty { peaks = [(now, 4 * historyBytes + 2 * HistoryBudget.minFreeBytes + otherOwnBytes)] }
         peaks.removeAll { $0.bytes <= bytes || now - $0.time >= Self.delay }
         peaks.append((now, bytes))
+        assert(
+            zip(peaks, peaks.dropFirst()).allSatisfy { $0.bytes > $1.bytes }, "history: the first peak is the highest")
         return peaks[0].bytes - bytes
     }
 }

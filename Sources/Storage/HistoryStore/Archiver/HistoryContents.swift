@@ -45,6 +45,10 @@ package struct HistoryContents: Sendable {
 
     package var bytes: Int { segments.reduce(0) { $0 + $1.bytes } + bases.reduce(0) { $0 + $1.bytes } }
 
+    private static func isOrdered(_ items: [HistoryItem]) -> Bool {
+        zip(items, items.dropFirst()).allSatisfy { $0.start <= $1.start }
+    }
+
     package mutating func insert(_ item: HistoryItem) {
         func insert(into items: inout [HistoryItem]) {
             // Applying entries again after a restart can produce a file of the same name, which has replaced the old one.
@@ -128,6 +132,7 @@ package struct HistoryContents: Sendable {
     )
         -> [HistoryItem]
     {
+        assert(Self.isOrdered(self.segments) && Self.isOrdered(self.bases), "history: the oldest file comes first")
         let lastBase = self.bases.last?.start ?? 0
         let expirable = awaitsBase && lastBase >= window().start.index ? lastBase : .max
         var (segments, bases, bytes, removed) = (self.segments[...], self.bases[...], self.bytes + otherBytes, [HistoryItem]())

@@ -145,7 +145,10 @@ struct HistoryInventory {
         do { report(.setAside(path: try file.setAside(in: writer.directory), reason: reason)) } catch { report(.failed(error)) }
     }
 
-    mutating func add(base: HistoryItem) { contents.insert(base) }
+    mutating func add(base: HistoryItem) {
+        assert(base.file.isBase && base.start == base.end, "history: both ends of a base snapshot are its state")
+        contents.insert(base)
+    }
 
     /// Removes what `HistoryContents.removals` selects, and returns it.
     mutating func applyRetention(
@@ -158,6 +161,7 @@ struct HistoryInventory {
             budget, otherBytes: reservedBytes, retention: retention, awaitsBase: awaitsBase, now: now, shipping: shipping
         )
         .filter { isComplete || isOverBudget || !$0.file.isBase }
+        precondition(!removed.contains { $0.file.isOpen }, "history: retention never removes an open segment")
         remove(removed)
         return removed
     }

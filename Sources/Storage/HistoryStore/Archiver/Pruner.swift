@@ -48,6 +48,7 @@ struct Pruner {
     }
 
     private mutating func startRemoving(_ pruning: ArchivePruning) {
+        assert(choosing == nil && removing == nil, "archive: only one pruning runs at a time")
         guard !pruning.files.isEmpty else { return }
         removing = ArchiverJob(.prune, on: host) { (cancellation) throws(StorageError) in
             try pruning.removeFiles(cancellation)

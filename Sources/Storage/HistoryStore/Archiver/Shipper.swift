@@ -162,6 +162,9 @@ final class Shipper {
 
     /// Collects finished deliveries. Returns the local files that proved to be corrupt or missing.
     func collect(stateIndex: UInt64, at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
+        assert(
+            running.count <= 1 || running.count == 2 && running[0].item.file.isBase != running[1].item.file.isBase,
+            "archive: at most one segment and one base snapshot are on their way")
         if !isStored { store() }
         var unusable: [(item: HistoryItem, error: StorageError)] = []
         for delivery in running {
@@ -203,6 +206,9 @@ final class Shipper {
     }
 
     private func record(_ item: HistoryItem, substitutes: [HistoryFile], at time: ArchiverTime) {
+        assert(
+            !item.file.isOpen && item.timeline != Timeline.unassigned,
+            "archive: only a closed file with a timeline is delivered")
         if isFailing { host.report(.shippingRecovered(destination: flag)) }
         endBackoff()
         if !item.file.isBase {

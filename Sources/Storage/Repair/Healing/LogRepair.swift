@@ -82,6 +82,9 @@ package struct LogRepair {
             applied: applied, compactionPoint: log.compactionPoint.position, tail: tail.position, file: directory.stateDatabase,
             log: log)
 
+        assert(
+            log.compactionPoint.position.index <= applied.index && applied.index <= tail.position.index,
+            "repair: the new log begins within the old one")
         let scratch = try ScratchDirectory(prefix: directory.logDirectory + "/repair")
         defer { withExtendedLifetime(scratch) {} }
         let copy = scratch.path + "/log.db"
@@ -151,6 +154,7 @@ package struct LogScrub {
                 return shouldContinue(entry.payload.size) && position < last
             }
         }
+        assert(position >= verified, "scrub: a pass never goes back")
         (verified, end) = (position, last)
         return position >= last
     }

@@ -137,6 +137,9 @@ package final class StateRepair {
         try marker.setAside(withHistory: isHistoryInDoubt)
         try MarkerFile.lostPages.remove(in: directory)
         if case .stateBeyondLog(let manifest) = replacement {
+            precondition(
+                manifest.applied.index > log.committed,
+                "repair: the discarded log has no committed entry after the snapshot")
             try log.beginInstall(at: manifest.link, stateHash: manifest.stateHash)
         }
         if replacement != .emptyState { try SnapshotInstall.swap(in: directory) }

@@ -135,6 +135,7 @@ private struct RecordCursor {
     }
 
     mutating func take(_ count: Int) -> [UInt8]? {
+        assert(offset >= 0 && count >= 0, "salvage: no number from the file leads backwards")
         guard count <= bytes.count - offset else { return nil }
         offset += count
         return Array(bytes[offset - count..<offset])

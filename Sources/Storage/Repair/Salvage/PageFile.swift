@@ -81,6 +81,8 @@ final class PageFile {
         var (children, isComplete) = ([UInt32: [UInt32]](), isPageCountExact)
         for start in stride(from: 2, to: Int(pageCount), by: entries + 1) {
             let number = layout.mapPage(of: start)
+            assert(
+                number == start || number == start + 1, "salvage: only the lock page moves a page of the pointer map")
             guard let map = page(UInt32(number)) else {
                 isComplete = false
                 continue

@@ -44,6 +44,7 @@ package struct LostRange: Equatable, Sendable {
 extension [LostRange] {
     /// Binary search in the ordered ranges of one store.
     func cover(_ key: [UInt8]) -> Bool {
+        assert(first?.space == last?.space, "salvage: each store has its own order of keys")
         var (low, high) = (0, count)
         while low < high {
             let middle = (low + high) / 2

@@ -71,6 +71,9 @@ package final class DirectoryReader {
                 file: directory.stateDatabase, log: log)
         }
         committed = try log.knownCommitIndex(stored: stored)
+        assert(
+            stored.state.applied.index <= committed || stored.state.applied.index > tail.position.index,
+            "replay: an applied entry that the log has is committed")
     }
 
     /// Takes a proof from outside the two databases that the log is committed up to `index`.

@@ -27,6 +27,7 @@ package enum LogReplay {
             if entry.index.value % 10_000 == 0 { progress?("applying the log", entry.index.value - start, target.value - start) }
             return entry.index < target
         }
+        precondition(stateMachine.applied.index <= target, "replay: no entry after the target is applied")
         if let store { try stateMachine.flush(to: store) }
     }
 }

@@ -18,6 +18,7 @@ package enum SnapshotInstall {
     /// Stages `path` for `swap`. The file must be verified and on the same file system.
     package static func stage(_ path: String, in directory: DataDirectory) throws(StorageError) {
         let staged = directory.incomingStateDatabase
+        precondition(path != staged, "install: the removal of leftovers must not remove the snapshot")
         for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(staged + suffix) }
         // The table is already gone if a full disk interrupted an earlier attempt.
         try Connection.execute("DROP TABLE IF EXISTS backup", in: path, as: .scratch)

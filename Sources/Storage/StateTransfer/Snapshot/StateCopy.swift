@@ -73,10 +73,13 @@ package enum StateCopy {
     ) throws(StorageError) -> StateMetadata {
         let store = try StateWriter(path, maxV2Events: maxV2Events)
         let reader = try store.reader()
-        if let log, store.state.applied.index < target {
+        let copied = store.state.applied.index
+        if let log, copied < target {
             try LogReplay.run(
                 log, StateMachine(reader: reader, maxV2Events: maxV2Events), into: store, upTo: target, progress: progress)
         }
+        assert(
+            store.state.applied.index <= max(copied, target), "copy: only the copy itself can be ahead of the target")
         let summary = try StateSummary(reader) { progress?("verifying the state database", UInt64($0), nil) }
         try summary.require(store.state, file: path)
         let state = store.state

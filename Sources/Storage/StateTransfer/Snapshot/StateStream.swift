@@ -44,6 +44,7 @@ final class StateStream: @unchecked Sendable {
         let (first, skipped) = offset.quotientAndRemainder(dividingBy: pages.pageBytes)
         let pageCount = (skipped + count + pages.pageBytes - 1) / pages.pageBytes
         let bytes = try frozen.reading { () throws(StorageError) in try pages.read(first + 1..<first + 1 + pageCount) }
+        assert(bytes.count >= skipped + count, "copy: the pages cover the requested bytes")
         return bytes.count == count ? bytes : Array(bytes[skipped..<skipped + count])
     }
 }
@@ -54,7 +55,9 @@ extension CopySource {
         let holder = ReadHolder(read)
         self.init(size: UInt64(size)) { offset, count in
             guard let read = holder.box.withLock({ $0.read }) else { throw StorageError.rejected("the transfer has ended") }
-            return try read(offset, count)
+            let bytes = try read(offset, count)
+            assert(bytes.count == count, "copy: a read returns all requested bytes, or throws")
+            return bytes
         } close: {
             holder.box.withLock { $0.read = nil }
         }

@@ -29,6 +29,7 @@ package final class StagedFile {
 
     /// Creates the file for `append`, readable only by its owner.
     package func create() throws(StorageError) {
+        assert(descriptor < 0, "staged file: it is created once")
         descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot create \(target)", errno) }
     }
@@ -48,6 +49,7 @@ package final class StagedFile {
 
     /// Syncs the file, and durably gives it the target's name.
     package func publish() throws(StorageError) {
+        assert(descriptor < 0, "staged file: appending has ended before it is published")
         try FileOperations.synchronize(path)
         if isReplacing { return try FileOperations.rename(path, to: target) }
         // Unlike a rename, a link fails if another command has taken the name meanwhile.

@@ -102,6 +102,7 @@ package enum WALFile {
             let bytes = try read(descriptor, headerBytes + number * frameBytes, frameHeaderBytes, of: path)
             return bytes.count < frameHeaderBytes || word(bytes, 4) != 0
         }
+        assert(frames > 0, "wal: there is a last transaction")
         var first = frames - 1
         while first > 0, try !endsTransaction(first - 1) { first -= 1 }
         var position = headerBytes + first * frameBytes
@@ -272,6 +273,7 @@ package enum WALFile {
             number += 1
         }
         let dropped = newest + 1 - committed
+        assert(dropped >= 0, "wal: no committed frame is dropped")
         return dropped > 0 ? .torn(frames: committed, droppedFrames: dropped) : .intact(frames: committed)
     }
 
@@ -356,6 +358,7 @@ package enum WALFile {
         let hasCurrentSalts: Bool
 
         init(_ number: Int, _ bytes: [UInt8], _ header: Header) {
+            assert(bytes.count == frameHeaderBytes + header.pageBytes, "wal: a frame is read whole or not at all")
             self.number = number
             self.bytes = bytes
             isBigEndian = header.isBigEndian
@@ -422,6 +425,7 @@ package enum WALFile {
         var second: UInt32 = 0
 
         mutating func add(_ bytes: ArraySlice<UInt8>, isBigEndian: Bool) {
+            assert(bytes.count.isMultiple(of: 8), "wal: the checksum covers pairs of words")
             // Use locals so that the sums stay in registers; the compiler must assume that `self` may alias the bytes.
             self = bytes.withUnsafeBytes { [self] buffer in
                 var first = self.first
@@ -460,6 +464,7 @@ package enum WALFile {
 
         /// The inverse of an odd number modulo 2^32, by Newton's method. Each step doubles the number of correct bits.
         private static func inverse(_ odd: UInt32) -> UInt32 {
+            assert(!odd.isMultiple(of: 2), "wal: one of two consecutive Fibonacci numbers is odd")
             var inverse = odd
             for _ in 0..<4 { inverse = inverse &* (2 &- odd &* inverse) }
             return inverse

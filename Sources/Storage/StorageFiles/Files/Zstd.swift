@@ -113,6 +113,7 @@ package enum Zstd {
             if cancellation?.isCancelled == true { throw .failed("the copy of \(source.path) was cancelled") }
             if input.pos == input.size {
                 let chunk = try source.read(at: offset)
+                precondition(chunk.count <= chunkBytes, "zstd: a chunk fits the input buffer")
                 chunk.withUnsafeBytes { inputBytes.copyMemory(from: $0) }
                 (input.size, input.pos, offset) = (chunk.count, 0, offset + chunk.count)
             }

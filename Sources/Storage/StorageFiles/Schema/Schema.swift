@@ -9,6 +9,10 @@ package enum Schema {
     package static let history = catalogue(Migrations.history, applicationID: "etcH")
 
     private static func catalogue(_ files: [Migrations.File], applicationID letters: String) -> [Migration] {
+        assert(letters.utf8.count == 4, "schema: an application ID has 32 bits")
+        assert(
+            zip(files, files.dropFirst()).allSatisfy { $0.number < $1.number },
+            "schema: the last migration is the latest")
         let id = letters.utf8.reduce(Int32(0)) { $0 << 8 | Int32($1) }
         return files.map { Migration(number: $0.number, format: $0.format, title: $0.title, sql: $0.sql, applicationID: id) }
     }
