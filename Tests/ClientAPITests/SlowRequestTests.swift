@@ -13,10 +13,12 @@ struct SlowRequestTests {
         func time(_ nanoseconds: Int64) -> MonotonicTime { MonotonicTime(nanoseconds) }
         var write = RequestTrace(start: time(100))
         write.add(RequestTiming(submitted: time(99), proposed: time(99), dispatched: time(120), completed: time(130)))
-        var timing = RequestTiming(submitted: time(110), proposed: time(120), dispatched: time(170), completed: time(190))
+        var timing = RequestTiming(
+            submitted: time(110), proposed: time(120), dispatched: time(170), completed: time(190))
         (timing.fsync, timing.execution) = (30, 5)
         write.add(timing)
-        #expect([write.consensus, write.fsync, write.apply, write.send(ready: time(195), end: time(200))] == [20, 30, 20, 10])
+        let send = write.send(ready: time(195), end: time(200))
+        #expect([write.consensus, write.fsync, write.apply, send] == [20, 30, 20, 10])
         #expect(write.applyDuration(ready: time(195)) == 5)
 
         var read = RequestTrace(start: time(100))
@@ -24,7 +26,8 @@ struct SlowRequestTests {
         read.add(RequestTiming(submitted: time(100), proposed: time(100), completed: time(140)))
         read.add(RequestTiming(submitted: time(141), dispatched: time(141), completed: time(150)))
         read.add(RequestTiming(submitted: time(153), dispatched: time(153), completed: time(160)))
-        #expect([read.consensus, read.fsync, read.apply, read.send(ready: time(162), end: time(170))] == [40, 0, 16, 13])
+        #expect(
+            [read.consensus, read.fsync, read.apply, read.send(ready: time(162), end: time(170))] == [40, 0, 16, 13])
         #expect(read.applyDuration(ready: time(162)) == 62)
     }
 

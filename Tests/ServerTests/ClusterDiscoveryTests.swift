@@ -126,7 +126,9 @@ struct ClusterDiscoveryTests {
         #expect(throws: SRVCluster.failure("lookup unknown: no such host")) {
             try cluster(Self.targets(.http, Self.three), own: "http://unknown:2380")
         }
-        #expect(throws: StartupError.self) { try cluster(Self.targets(.http, ["gone.example.test"]), own: "http://mine:2380") }
+        #expect(throws: StartupError.self) {
+            try cluster(Self.targets(.http, ["gone.example.test"]), own: "http://mine:2380")
+        }
     }
 
     @Test("Members from SRV records get etcd's IDs, derived from URLs and token")

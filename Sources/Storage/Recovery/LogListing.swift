@@ -228,7 +228,8 @@ extension LogListing.Line {
             operationName = "step"
         case .keys:
             kindName = "v2"
-            operationName = Command.Operation(rawValue: payload.operation).map { "\($0)" } ?? "operation \(payload.operation)"
+            operationName =
+                Command.Operation(rawValue: payload.operation).map { "\($0)" } ?? "operation \(payload.operation)"
         case .membership:
             kindName = "membership"
             switch MembershipCodec.decode(payload) {

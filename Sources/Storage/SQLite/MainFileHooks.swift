@@ -97,7 +97,8 @@ extension Connection {
         try execute("SELECT 1 FROM sqlite_schema LIMIT 1")
         var index = etclite_wal_index()
         guard etclite_wal_read_index(handle, &index) != 0, index.frames == numbers.count else {
-            throw StorageError(extendedCode: SQLITE_IOERR, message: "SQLite has not accepted the pages in the WAL", file: path)
+            throw StorageError(
+                extendedCode: SQLITE_IOERR, message: "SQLite has not accepted the pages in the WAL", file: path)
         }
     }
 }

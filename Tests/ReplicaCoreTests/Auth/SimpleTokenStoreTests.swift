@@ -14,9 +14,12 @@ struct SimpleTokenStoreTests {
         var tokens = SimpleTokenStore(timeToLive: 300)
         tokens.add(V3User(name: [1], password: [9]), digest: [7], at: .zero)
         #expect(
-            tokens.user([7], authStore, at: MonotonicTime(299)) == [1] && tokens.user([7], authStore, at: MonotonicTime(598)) == [1]
+            tokens.user([7], authStore, at: MonotonicTime(299)) == [1]
+                && tokens.user([7], authStore, at: MonotonicTime(598)) == [1]
                 && tokens.user([8], authStore, at: MonotonicTime(598)) == nil)
-        #expect(tokens.user([7], authStore, at: MonotonicTime(898)) == nil && tokens.user([7], authStore, at: MonotonicTime(600)) == nil)
+        #expect(
+            tokens.user([7], authStore, at: MonotonicTime(898)) == nil
+                && tokens.user([7], authStore, at: MonotonicTime(600)) == nil)
     }
 
     @Test("A token becomes invalid when its user's password changes or the user is deleted")
@@ -24,7 +27,9 @@ struct SimpleTokenStoreTests {
         var tokens = SimpleTokenStore(timeToLive: 300)
         tokens.add(V3User(name: [1], password: [8]), digest: [7], at: .zero)
         tokens.add(V3User(name: [2], password: [9]), digest: [6], at: .zero)
-        #expect(tokens.user([7], authStore, at: MonotonicTime(1)) == nil && tokens.user([6], authStore, at: MonotonicTime(1)) == nil && tokens.count == 0)
+        #expect(
+            tokens.user([7], authStore, at: MonotonicTime(1)) == nil
+                && tokens.user([6], authStore, at: MonotonicTime(1)) == nil && tokens.count == 0)
     }
 
     @Test("A full store evicts unused tokens and keeps those in use")
@@ -34,7 +39,8 @@ struct SimpleTokenStoreTests {
             let digest = withUnsafeBytes(of: number) { Array($0) }
             tokens.add(V3User(name: [1], password: [9]), digest: digest, at: MonotonicTime(Int64(number)))
             if number % 1000 == 0 {
-                #expect(tokens.user(withUnsafeBytes(of: 0) { Array($0) }, authStore, at: MonotonicTime(Int64(number))) == [1])
+                let first = withUnsafeBytes(of: 0) { Array($0) }
+                #expect(tokens.user(first, authStore, at: MonotonicTime(Int64(number))) == [1])
             }
         }
         #expect(tokens.count <= 65_536)

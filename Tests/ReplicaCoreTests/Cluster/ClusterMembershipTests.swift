@@ -65,7 +65,9 @@ struct ClusterMembershipTests {
         )
         #expect(first.count == 2 && second.isEmpty)
         let late = FakeHost.configuration().requestTimeoutNanoseconds + 1
-        let due = (membership.shouldRepublish(at: MonotonicTime(1)), membership.shouldRepublish(at: MonotonicTime(late)))
+        let due = (
+            membership.shouldRepublish(at: MonotonicTime(1)), membership.shouldRepublish(at: MonotonicTime(late))
+        )
         #expect(due == (false, true))
         let again = membership.selfRegistrationChanges(isSingleVoter: false, at: MonotonicTime(late))
         #expect(again.count == 1)
@@ -78,16 +80,19 @@ struct ClusterMembershipTests {
     @Test("The cluster version waits briefly for the initial members, follows the oldest one, and has one proposal in flight")
     func versionWaitsForInitialMembersAndFollowsOldest() {
         var membership = membership([member(one), member(two)])
-        #expect(membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(1_000_000_000), connected: []) == nil)
+        #expect(
+            membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(1_000_000_000), connected: []) == nil)
         let lowest = membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(2_000_000_000), connected: [])
         #expect(lowest == .minimum)
-        #expect(membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(2_100_000_000), connected: []) == nil)
+        #expect(
+            membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(2_100_000_000), connected: []) == nil)
         membership.update(clusterVersion: "3.0.0")
         _ = membership.checkHandshake(of: two, running: MemberProgram(etcdVersion: "3.2.1"))
         #expect(
             membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(3_000_000_000), connected: []) == nil,
             "a disconnected member may have changed its version")
-        let oldest = membership.versionToPropose(leadingSince: .zero, at: MonotonicTime(3_000_000_000), connected: [two])
+        let oldest = membership.versionToPropose(
+            leadingSince: .zero, at: MonotonicTime(3_000_000_000), connected: [two])
         #expect(oldest == ClusterVersion(major: 3, minor: 2))
     }
 

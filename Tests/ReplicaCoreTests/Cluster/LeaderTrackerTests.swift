@@ -11,7 +11,8 @@ struct LeaderTrackerTests {
     private func timeoutReason(_ leader: MemberID, start: Int64, connections: [MemberID: Int64]) -> Unavailable {
         let tracker = LeaderTracker(current: leader, since: 5, sinceMonotonic: MonotonicTime(1000))
         return tracker.timeoutReason(
-            since: MonotonicTime(start), at: MonotonicTime(3000), localID: MemberID(1), election: 100, configuration: three, connections: connections)
+            since: MonotonicTime(start), at: MonotonicTime(3000), localID: MemberID(1), election: 100,
+            configuration: three, connections: connections)
     }
 
     @Test("A timeout is attributed to a lost leader, a lost connection or neither")
@@ -50,14 +51,17 @@ struct LeaderTrackerTests {
         }
         #expect(logged == [.fault(.diskFull)])
         #expect(
-            diskState.changeToLog(at: MonotonicTime(26 * second)) == nil && diskState.changeToLog(at: MonotonicTime(27 * second)) == .recovered
+            diskState.changeToLog(at: MonotonicTime(26 * second)) == nil
+                && diskState.changeToLog(at: MonotonicTime(27 * second)) == .recovered
                 && diskState.changeToLog(at: MonotonicTime(30 * second)) == nil)
         diskState.update(.state, .locked)
         #expect(
-            diskState.changeToLog(at: MonotonicTime(31 * second)) == .fault(.filesLocked) && diskState.writeRejection() == .filesLocked
+            diskState.changeToLog(at: MonotonicTime(31 * second)) == .fault(.filesLocked)
+                && diskState.writeRejection() == .filesLocked
                 && diskState.stateStall != nil)
         diskState.update(.log, .removed)
         #expect(
-            diskState.changeToLog(at: MonotonicTime(32 * second)) == .fault(.filesRemoved) && diskState.writeRejection() == .filesRemoved)
+            diskState.changeToLog(at: MonotonicTime(32 * second)) == .fault(.filesRemoved)
+                && diskState.writeRejection() == .filesRemoved)
     }
 }

@@ -54,7 +54,8 @@ struct QuotaAlarmTests {
         let voters = disks.indices.map { MemberID(UInt64($0 + 1)) }
         for (voter, bytes) in zip(voters, disks) { capacities.record(bytes, of: voter, at: .zero) }
         capacities.record(1, of: MemberID(99), at: .zero)
-        #expect(capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)]), heardSince: .zero) == quota)
+        #expect(
+            capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)]), heardSince: .zero) == quota)
     }
 
     @Test func smallDiskSetsTheQuotaOnceALargeOneIsDown() {

@@ -31,7 +31,9 @@ struct LeaseSafetyTests {
         var lessor = leader()
         #expect(lessor.takeExpired(at: MonotonicTime(10 * second), maxCount: 9) == [1])
         lessor.recordAppended(.revoke(leases: [1], isExpiry: true), at: 8)
-        #expect(lessor.takeExpired(at: MonotonicTime(20 * second), maxCount: 9).isEmpty, "the id may be granted again by entry 9")
+        #expect(
+            lessor.takeExpired(at: MonotonicTime(20 * second), maxCount: 9).isEmpty,
+            "the id may be granted again by entry 9")
         #expect(lessor.takeCheckpoint(at: MonotonicTime(20 * second))?.deadlines == [:])
     }
 
@@ -55,7 +57,9 @@ struct LeaseSafetyTests {
         #expect(lessor.beginRenewal(1, at: MonotonicTime(second)) == true)
         #expect(lessor.takeCheckpoint(at: MonotonicTime(second))?.deadlines == [:], "a renewal is in progress")
         #expect(lessor.finishRenewal(1, at: MonotonicTime(second), committed: 8)?.remainingSeconds == 10)
-        #expect(lessor.takeCheckpoint(at: MonotonicTime(2 * second)) == LeaseCheckpoint(clock: 2500, deadlines: [1: 11_501]))
+        #expect(
+            lessor.takeCheckpoint(at: MonotonicTime(2 * second)) == LeaseCheckpoint(clock: 2500, deadlines: [1: 11_501])
+        )
     }
 
     @Test func leaseExpiresDespiteFrequentLeaderChangesAndNeverEarly() throws {
@@ -79,8 +83,11 @@ struct LeaseSafetyTests {
         lessor.replace(LeaseTable([(1, 10), (2, 10)], checkpoint: LeaseCheckpoint(clock: .max - 3000, deadlines: [1: .max])))
         lessor.startLeading(at: .zero, grace: 0)
         #expect(lessor.time(1, at: .zero)?.remainingSeconds == 3)
-        #expect(lessor.takeCheckpoint(at: MonotonicTime(5 * second)) == LeaseCheckpoint(clock: .max, deadlines: [2: .max]))
-        #expect(leader(LeaseCheckpoint(deadlines: [1: .max]), grace: second).hasExpired(at: MonotonicTime(.max - 1)) == false)
+        #expect(
+            lessor.takeCheckpoint(at: MonotonicTime(5 * second)) == LeaseCheckpoint(clock: .max, deadlines: [2: .max]))
+        #expect(
+            leader(LeaseCheckpoint(deadlines: [1: .max]), grace: second).hasExpired(at: MonotonicTime(.max - 1))
+                == false)
     }
 
     @Test func leaseThatEndsBeforeItsKeysAreReadIsReportedGone() throws {

@@ -50,7 +50,9 @@ struct LessorTests {
         lessor.granted(2998, seconds: 9, at: MonotonicTime(Self.second))
         while lessor.fillHeap() {}
         var expired: [Int64] = []
-        while lessor.hasExpired(at: MonotonicTime(10 * Self.second)) { expired += lessor.takeExpired(at: MonotonicTime(10 * Self.second), maxCount: 250) }
+        while lessor.hasExpired(at: MonotonicTime(10 * Self.second)) {
+            expired += lessor.takeExpired(at: MonotonicTime(10 * Self.second), maxCount: 250)
+        }
         let expected: [Int64] = [2997] + Array(1...2996) + [2998]
         #expect(expired == expected)
     }
@@ -78,7 +80,8 @@ struct LessorTests {
         lessor.startLeading(at: .zero, grace: 0)
         lessor.granted(7, seconds: 5, at: .zero)
         lessor.granted(8, seconds: 5, at: .zero)
-        #expect(lessor.renew(7, at: MonotonicTime(4 * Self.second)) == LeaseTime(grantedSeconds: 5, remainingSeconds: 5))
+        #expect(
+            lessor.renew(7, at: MonotonicTime(4 * Self.second)) == LeaseTime(grantedSeconds: 5, remainingSeconds: 5))
         #expect(lessor.takeExpired(at: MonotonicTime(5 * Self.second), maxCount: 10) == [8])
         // The expiry is in flight, so the lease cannot be renewed.
         #expect(lessor.renew(8, at: MonotonicTime(5 * Self.second)) == nil)

@@ -17,7 +17,9 @@ struct GroupCommitPolicyTests {
         _ policy: GroupCommitPolicy, _ count: Int, bytes: Int = 0, isSingleVoter: Bool = false, at now: Int64 = 1100
     ) -> Int64? {
         var policy = policy
-        return policy.delayDeadline(count: count, bytes: bytes, waiting: count, isSingleVoter: isSingleVoter, at: MonotonicTime(now))?.nanoseconds
+        return policy.delayDeadline(
+            count: count, bytes: bytes, waiting: count, isSingleVoter: isSingleVoter, at: MonotonicTime(now))?
+            .nanoseconds
     }
 
     @Test("A batch waits for the size of the previous one, for at most one round, unless it is already large")
@@ -38,7 +40,8 @@ struct GroupCommitPolicyTests {
         var policy = GroupCommitPolicy()
         policy.recordProposal(waiting: 10, at: .zero)
         let deadlines = [100, 200, 100 + GroupCommitPolicy.maxDelayNanoseconds].map {
-            policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: MonotonicTime($0))?.nanoseconds
+            policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: MonotonicTime($0))?
+                .nanoseconds
         }
         #expect(deadlines == [100 + GroupCommitPolicy.maxDelayNanoseconds, 100 + GroupCommitPolicy.maxDelayNanoseconds, nil])
         policy = GroupCommitPolicy()
@@ -54,7 +57,10 @@ struct GroupCommitPolicyTests {
             (0..<2000).count { _ in
                 policy.recordProposal(waiting: 10, at: .zero)
                 policy.recordCompletion(at: MonotonicTime(1000))
-                guard let deadline = policy.delayDeadline(count: 1, bytes: 0, waiting: 1, isSingleVoter: false, at: MonotonicTime(1000)) else {
+                guard
+                    let deadline = policy.delayDeadline(
+                        count: 1, bytes: 0, waiting: 1, isSingleVoter: false, at: MonotonicTime(1000))
+                else {
                     return false
                 }
                 return policy.delayDeadline(count: arriving, bytes: 0, waiting: arriving, isSingleVoter: false, at: deadline)

@@ -20,7 +20,8 @@ struct ProposalTrackerTests {
         let request = tracker.newRequest()
         let payload = CommandCodec.encode(command(bytes), time: 0, client: [], request: request)
         tracker.add(
-            payload, start: MonotonicTime(start), timeout: 10, .v2 { [results] result in results.change { $0.append("\(request): \(result)") } })
+            payload, start: MonotonicTime(start), timeout: 10,
+            .v2 { [results] result in results.change { $0.append("\(request): \(result)") } })
         _ = tracker.addToBatch(payload)
         return request
     }

@@ -201,7 +201,9 @@ struct ArchiverStepTests {
     @Test func waitOfAnEntryIsNeverUnderstated() {
         var times = AppliedTimes()
         for index in 1...5000 { times.record(UInt64(index), at: MonotonicTime(Int64(index))) }
-        #expect(times.wait(after: 0, at: MonotonicTime(6000)) == 5999 && times.wait(after: 5000, at: MonotonicTime(6000)) == 0)
+        #expect(
+            times.wait(after: 0, at: MonotonicTime(6000)) == 5999
+                && times.wait(after: 5000, at: MonotonicTime(6000)) == 0)
         #expect((3000..<4000).contains(times.wait(after: 2999, at: MonotonicTime(6000))))
     }
 

@@ -25,7 +25,8 @@ private func segment(
 private func base(_ index: UInt64, bytes: Int = 10, timeline: UInt32 = 7) -> HistoryItem {
     HistoryItem(
         HistoryFile(.base(index: index), member: MemberID(1)), path: "base \(index)",
-        range: RetainedWindow(start: position(index), end: position(index)), timeline: timeline, bytes: bytes, writtenAt: .zero)
+        range: RetainedWindow(start: position(index), end: position(index)), timeline: timeline, bytes: bytes,
+        writtenAt: .zero)
 }
 
 private func contents(_ items: [HistoryItem], state: UInt64, timeline: UInt32 = 7) -> HistoryContents {
@@ -85,7 +86,9 @@ struct RetentionPolicyTests {
     @Test("The log after the last base expires only once a newer base exists, but yields to the budget")
     func lastBaseAwaitsItsSuccessor() {
         func removals(_ items: [HistoryItem], _ limit: HistoryBudget = budget()) -> [String] {
-            contents(items, state: 30).removals(limit, retention: 100, awaitsBase: true, now: MonotonicTime(1000)) { _ in .done }.map(\.path)
+            contents(items, state: 30).removals(limit, retention: 100, awaitsBase: true, now: MonotonicTime(1000)) {
+                _ in .done
+            }.map(\.path)
         }
         let log = [segment(0, 10), segment(10, 20), segment(20, 30)]
         #expect(removals(log) == [])
@@ -132,7 +135,8 @@ struct RetentionPolicyTests {
         func kept(free: Int, own: Int = 0, at seconds: Int64) -> Int {
             let (free, history) = (free * megabyte, 100 * megabyte)
             let taken = space.record(
-                freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte, at: MonotonicTime(seconds * HistorySettings.second))
+                freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte,
+                at: MonotonicTime(seconds * HistorySettings.second))
             return HistoryBudget(maxBytes: .max, freeBytes: free, historyBytes: history, recentlyTakenBytes: taken).keptBytes
                 / megabyte
         }

@@ -18,7 +18,8 @@ struct DetachedReadTests {
         store = try MVCCFixture(directory.file("tree.db"))
     }
 
-    private func open(now: @escaping () -> MonotonicTime = { .zero }, isRetained: Bool = false) throws -> RevisionReader {
+    private func open(now: @escaping () -> MonotonicTime = { .zero }, isRetained: Bool = false) throws -> RevisionReader
+    {
         try store.openReader(now: now, isRetained: isRetained)
     }
 

@@ -104,7 +104,9 @@ final class UndeleteCommand {
         run = try await UndeleteRun(accident, from: reader.log, cluster, options: options, console: invocation.console)
     }
 
-    private static func findAccident(_ reader: ObjectHistoryReader, saved: RevertPlan?, _ console: Console) async throws -> Accident {
+    private static func findAccident(_ reader: ObjectHistoryReader, saved: RevertPlan?, _ console: Console) async throws
+        -> Accident
+    {
         // The history is preferred, because it also knows what was deleted since.
         if let saved, (try? await reader.history.require(after: saved.header.to.index, upTo: saved.header.index)) == nil {
             let changes = try await saved.changes()

@@ -15,7 +15,10 @@ package struct RequestTiming: Equatable, Sendable {
     /// The time that the apply thread spent on the write alone.
     package var execution: Int64 = 0
 
-    package init(submitted: MonotonicTime, proposed: MonotonicTime? = nil, dispatched: MonotonicTime? = nil, completed: MonotonicTime? = nil) {
+    package init(
+        submitted: MonotonicTime, proposed: MonotonicTime? = nil, dispatched: MonotonicTime? = nil,
+        completed: MonotonicTime? = nil
+    ) {
         (self.submitted, self.proposed, self.dispatched, self.completed) = (submitted, proposed, dispatched, completed)
     }
 }

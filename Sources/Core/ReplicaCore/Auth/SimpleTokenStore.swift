@@ -36,7 +36,9 @@ package struct SimpleTokenStore: Sendable {
     }
 
     /// - Parameter version: That of `authStore`. A connection loop's copy may be older than the login, and then says nothing about it.
-    package mutating func user(_ digest: [UInt8], _ authStore: V3AuthStore, version: UInt64 = 0, at now: MonotonicTime) -> AuthName? {
+    package mutating func user(_ digest: [UInt8], _ authStore: V3AuthStore, version: UInt64 = 0, at now: MonotonicTime)
+        -> AuthName?
+    {
         guard let login = logins[digest], login.version <= version else { return nil }
         guard now < login.expiration, let user = authStore.user(login.user), user.password == login.password else {
             logins[digest] = nil

@@ -12,7 +12,9 @@ extension ClusterMembership {
     /// Returns the version that the leader should propose now, if any.
     ///
     /// - Parameter connected: The connected peers.
-    mutating func versionToPropose(leadingSince: MonotonicTime, at now: MonotonicTime, connected: some Collection<MemberID>) -> ClusterVersion? {
+    mutating func versionToPropose(
+        leadingSince: MonotonicTime, at now: MonotonicTime, connected: some Collection<MemberID>
+    ) -> ClusterVersion? {
         var members = active.map(\.id)
         if !members.contains(localID) { members.append(localID) }
         let versions = members.map { program(of: $0, connected: connected)?.etcdVersion }

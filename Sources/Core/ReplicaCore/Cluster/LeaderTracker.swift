@@ -16,7 +16,8 @@ struct LeaderTracker {
     ///   - election: The election timeout in nanoseconds.
     ///   - connections: The nanoseconds for which each peer has been continuously connected.
     func timeoutReason(
-        since start: MonotonicTime, at now: MonotonicTime, localID: MemberID, election: Int64, configuration: Configuration,
+        since start: MonotonicTime, at now: MonotonicTime, localID: MemberID, election: Int64,
+        configuration: Configuration,
         connections: [MemberID: Int64]
     ) -> Unavailable {
         guard current != .none else { return .timedOut }

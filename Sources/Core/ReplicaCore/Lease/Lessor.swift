@@ -99,7 +99,9 @@ struct Lessor {
 
     var list: LeaseList {
         { [applied, timers, leadership] in
-            applied.byID.elements.map { Due(at: leadership?.timer(of: $0.value, stored: timers[$0.id]).end ?? .zero, id: $0.id) }
+            applied.byID.elements.map {
+                Due(at: leadership?.timer(of: $0.value, stored: timers[$0.id]).end ?? .zero, id: $0.id)
+            }
                 .sorted().map(\.id)
         }
     }

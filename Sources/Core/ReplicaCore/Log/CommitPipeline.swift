@@ -34,7 +34,8 @@ final class CommitPipeline: ReplicaComponent {
 
     /// - Parameter requests: The client requests that complete once the entries are durable.
     func persist(_ request: PersistRequest, completing requests: [UInt64]) {
-        tracker.beginPersist(request, then: ApplyTracker.AfterPersist(messages: request.sendAfter, completedRequests: requests))
+        tracker.beginPersist(
+            request, then: ApplyTracker.AfterPersist(messages: request.sendAfter, completedRequests: requests))
         timeline.beginPersist(request.entries.first.map { $0.index...request.entries[request.entries.count - 1].index })
         if let first = request.truncateFrom { barriers.removeAll { $0 >= first } }
         for slot in request.entries.indices {
@@ -96,7 +97,9 @@ final class CommitPipeline: ReplicaComponent {
         let (committed, isSingleVoter) = (applyLimit, raft.isSingleVoter)
         guard committed > tracker.dispatched else { return }
         let isBacklogged = stateQueue.isBacklogged
-        guard let end = tracker.dispatchTarget(committed: committed, isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
+        guard
+            let end = tracker.dispatchTarget(
+                committed: committed, isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
         else { return }
         if let entries = raft.machine.entries(after: tracker.dispatched, upTo: end) {
             dispatch(entries)

@@ -37,7 +37,9 @@ struct GroupCommitPolicy {
     /// Returns the time until which the batch should wait for more proposals, or nil if it should be proposed now.
     ///
     /// - Parameter waiting: The number of pending proposals, including those of this batch.
-    mutating func delayDeadline(count: Int, bytes: Int, waiting: Int, isSingleVoter: Bool, at now: MonotonicTime) -> MonotonicTime? {
+    mutating func delayDeadline(count: Int, bytes: Int, waiting: Int, isSingleVoter: Bool, at now: MonotonicTime)
+        -> MonotonicTime?
+    {
         expected = max(expected, waiting)
         guard batchesToSkip == 0, expected >= Self.minExpected, count > 0 else { return nil }
         guard count < min(expected, isSingleVoter ? Self.fullBatch.countAlone : Self.fullBatch.count),

@@ -128,7 +128,9 @@ struct ProposalTracker {
     var isDelaying: Bool { policy.isDelaying }
 
     /// Call after `complete`.
-    mutating func recordCompletions(at now: MonotonicTime) { if waitList.count <= batch.count { policy.recordCompletion(at: now) } }
+    mutating func recordCompletions(at now: MonotonicTime) {
+        if waitList.count <= batch.count { policy.recordCompletion(at: now) }
+    }
 
     /// Removes and returns the current batch, which may be empty.
     mutating func takeBatch(at now: MonotonicTime) -> [EntryPayload] {

@@ -100,7 +100,8 @@ package final class RaftNode {
     }
 
     /// Classifies the timeout of a request that began at `start`.
-    func timeoutReason(since start: MonotonicTime, at now: MonotonicTime, connections: [MemberID: Int64]) -> Unavailable {
+    func timeoutReason(since start: MonotonicTime, at now: MonotonicTime, connections: [MemberID: Int64]) -> Unavailable
+    {
         leaderTracker.timeoutReason(
             since: start, at: now, localID: id, election: electionTimeout, configuration: configuration, connections: connections)
     }

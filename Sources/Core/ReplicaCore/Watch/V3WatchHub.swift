@@ -48,7 +48,9 @@ final class V3Watcher {
     fileprivate(set) var heldBytes = 0
     var pin: WatchPins.Pin?
 
-    fileprivate init(_ options: MVCCWatch, of stream: MVCCWatchStream, number: UInt64, next: Int64, at now: MonotonicTime) {
+    fileprivate init(
+        _ options: MVCCWatch, of stream: MVCCWatchStream, number: UInt64, next: Int64, at now: MonotonicTime
+    ) {
         (self.options, self.stream, self.number, self.next, lastNotifiedAt) = (options, stream, number, next, now)
     }
 

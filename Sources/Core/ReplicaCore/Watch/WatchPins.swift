@@ -10,7 +10,9 @@ struct WatchPins {
         fileprivate let createdAt: MonotonicTime
         var usedAt: MonotonicTime
 
-        fileprivate init(_ revision: Int64, at now: MonotonicTime) { (self.revision, createdAt, usedAt) = (revision, now, now) }
+        fileprivate init(_ revision: Int64, at now: MonotonicTime) {
+            (self.revision, createdAt, usedAt) = (revision, now, now)
+        }
     }
 
     private var pins: [Pin] = []

@@ -99,5 +99,7 @@ extension MemberURL {
         guard tail.isEmpty else { throw pathError }
     }
 
-    private static func isAddressByte(_ byte: UInt8) -> Bool { (0x21..<0x7f).contains(byte) && byte != UInt8(ascii: "\"") }
+    private static func isAddressByte(_ byte: UInt8) -> Bool {
+        (0x21..<0x7f).contains(byte) && byte != UInt8(ascii: "\"")
+    }
 }

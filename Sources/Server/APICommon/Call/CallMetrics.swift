@@ -59,7 +59,9 @@ package struct CallCounts: Sendable {
 
     fileprivate mutating func begin() { started &+= 1 }
 
-    fileprivate mutating func end(_ code: GRPCCode, _ trace: RequestTrace, at now: MonotonicTime, _ shared: inout V3Counts) {
+    fileprivate mutating func end(
+        _ code: GRPCCode, _ trace: RequestTrace, at now: MonotonicTime, _ shared: inout V3Counts
+    ) {
         handled[Int(code.rawValue)] &+= 1
         let elapsed = max(0, now - trace.start)
         durations?.record(nanoseconds: UInt64(elapsed))
@@ -92,7 +94,9 @@ package final class CallMetrics {
         shared.counts.countCall(isStream: counts.isStream, apiVersion: apiVersion)
     }
 
-    package func end(_ code: GRPCCode, _ trace: RequestTrace, at now: MonotonicTime) { counts.end(code, trace, at: now, &shared.counts) }
+    package func end(_ code: GRPCCode, _ trace: RequestTrace, at now: MonotonicTime) {
+        counts.end(code, trace, at: now, &shared.counts)
+    }
 }
 
 /// One event loop's metrics of the v3 API that do not belong to one method.

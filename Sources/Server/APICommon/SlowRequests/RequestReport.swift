@@ -36,7 +36,10 @@ package final class RequestReport {
     /// Nil once the report is finished.
     private var log: SlowRequestLog?
 
-    package init(method: String, _ trace: RequestTrace, ready: MonotonicTime, address: [UInt8], user: AuthName?, log: SlowRequestLog) {
+    package init(
+        method: String, _ trace: RequestTrace, ready: MonotonicTime, address: [UInt8], user: AuthName?,
+        log: SlowRequestLog
+    ) {
         (self.method, self.trace, self.ready, self.address, userName, self.log) = (method, trace, ready, address, user, log)
     }
 

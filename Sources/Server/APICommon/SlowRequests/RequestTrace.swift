@@ -51,5 +51,7 @@ package struct RequestTrace {
     func applyDuration(ready: MonotonicTime) -> Int64 { isReadOnly ? ready - start : execution }
 
     /// The time spent on encoding and sending the response, if it existed at `ready` and had left at `end`.
-    package func send(ready: MonotonicTime, end: MonotonicTime) -> Int64 { betweenChunks + (end - (lastStep?.end ?? ready)) }
+    package func send(ready: MonotonicTime, end: MonotonicTime) -> Int64 {
+        betweenChunks + (end - (lastStep?.end ?? ready))
+    }
 }

@@ -46,7 +46,8 @@ struct ArchivePeers {
 
     var isEmpty: Bool { peers.isEmpty }
 
-    mutating func update(_ incoming: ArchiveMailbox.Incoming, destination: UInt64, index: UInt64, at now: MonotonicTime) {
+    mutating func update(_ incoming: ArchiveMailbox.Incoming, destination: UInt64, index: UInt64, at now: MonotonicTime)
+    {
         for (member, state) in incoming {
             peers.removeAll { $0.member == member }
             guard let report = state.archives.first(where: { $0.destination == destination }) else { continue }

@@ -18,7 +18,8 @@ package struct HistoryItem: Equatable, Sendable {
     package let createdAt: MonotonicTime
 
     package init(
-        _ file: HistoryFile, path: String, range: RetainedWindow, timeline: UInt32, bytes: Int, writtenAt: MonotonicTime,
+        _ file: HistoryFile, path: String, range: RetainedWindow, timeline: UInt32, bytes: Int,
+        writtenAt: MonotonicTime,
         createdAt: MonotonicTime? = nil
     ) {
         (self.file, self.path, self.range, self.timeline, self.bytes) = (file, path, range, timeline, bytes)

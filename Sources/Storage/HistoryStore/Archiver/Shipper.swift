@@ -328,7 +328,8 @@ final class Shipper {
         host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))
     }
 
-    func status(_ contents: HistoryContents, staged: HistoryItem?, at now: MonotonicTime) -> ArchiverStatus.Destination {
+    func status(_ contents: HistoryContents, staged: HistoryItem?, at now: MonotonicTime) -> ArchiverStatus.Destination
+    {
         var status = status
         (status.index, status.time, status.isRestorable) = (progress.end, progress.endTime, progress.isRestorable)
         status.baseIndex = progress.base

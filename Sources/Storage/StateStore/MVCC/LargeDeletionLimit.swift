@@ -7,7 +7,9 @@ package struct LargeDeletionLimit: Sendable {
     let size: RangeLimit
     let now: @Sendable () -> MonotonicTime
 
-    package init(_ size: RangeLimit, now: @escaping @Sendable () -> MonotonicTime = { .zero }) { (self.size, self.now) = (size, now) }
+    package init(_ size: RangeLimit, now: @escaping @Sendable () -> MonotonicTime = { .zero }) {
+        (self.size, self.now) = (size, now)
+    }
 
     /// A deletion of this size is large if the buffer is crowded, or reading its keys takes `maxReadNanoseconds`.
     var reducedSize: RangeLimit { RangeLimit(keys: size.keys / 64 + 1, bytes: size.bytes / 64 + 1) }

@@ -19,7 +19,10 @@ final class MergedView: MVCCView {
     /// - Parameters:
     ///   - stored: The counters in the transaction, which has reached `buffers.storedRevision`.
     ///   - deadline: The time of `clock` from which the view yields.
-    init(_ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, clock: (() -> MonotonicTime)? = nil, deadline: MonotonicTime = .zero) {
+    init(
+        _ buffers: BufferSnapshot, _ rows: MVCCReader, stored: MVCCCounters, clock: (() -> MonotonicTime)? = nil,
+        deadline: MonotonicTime = .zero
+    ) {
         self.buffers = buffers
         self.rows = rows
         self.stored = stored

@@ -28,7 +28,8 @@ package final class RevisionReader {
     ///   - published: The write buffers of the state machine that writes the file.
     ///   - isRetained: Whether the writer has so far deleted no row that a compacted revision needs.
     package init(
-        _ reader: StateReader, _ published: PublishedBuffers, now: @escaping () -> MonotonicTime, isRetained: @escaping (Int64) -> Bool
+        _ reader: StateReader, _ published: PublishedBuffers, now: @escaping () -> MonotonicTime,
+        isRetained: @escaping (Int64) -> Bool
     ) {
         self.reader = reader
         rows = reader.mvcc

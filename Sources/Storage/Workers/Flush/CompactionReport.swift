@@ -23,7 +23,9 @@ package final class CompactionReport: Sendable {
     var isOvertaken: Bool { state.withLock { $0.revisions.first != $0.revisions.last } }
 
     /// Records one step of the compaction at `revision`, which began at `start`.
-    func recordStep(of revision: Int64, since start: MonotonicTime, deletedRows: Int, isLast: Bool, host: any WorkerHost) {
+    func recordStep(
+        of revision: Int64, since start: MonotonicTime, deletedRows: Int, isLast: Bool, host: any WorkerHost
+    ) {
         state.withLock { state in
             state.deletedRows += UInt64(deletedRows)
             guard revision > state.finished else { return }

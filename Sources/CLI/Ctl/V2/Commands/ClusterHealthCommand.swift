@@ -18,7 +18,8 @@ enum ClusterHealthCommand {
         while true {
             var healthyCount = 0
             for member in members where await isHealthy(member, client.http, invocation) { healthyCount += 1 }
-            let verdict: Verdict = healthyCount == 0 ? .unavailable : healthyCount == members.count ? .healthy : .degraded
+            let verdict: Verdict =
+                healthyCount == 0 ? .unavailable : healthyCount == members.count ? .healthy : .degraded
             let colour: OutputStyle.Colour = verdict == .healthy ? .green : verdict == .degraded ? .yellow : .red
             invocation.console.line(invocation.console.style.paint("cluster is \(verdict.rawValue)", colour))
             guard isForever else {

@@ -28,7 +28,8 @@ enum ResponseFormat: String {
 
     private static func jsonText(_ response: KeyResponse) -> String {
         let previous = response.previous.map(jsonText) ?? "null"
-        return "{\"action\":\(GoText.json(response.action)),\"node\":\(jsonText(response.node)),\"prevNode\":\(previous)}"
+        return
+            "{\"action\":\(GoText.json(response.action)),\"node\":\(jsonText(response.node)),\"prevNode\":\(previous)}"
     }
 
     /// Re-encodes the node instead of copying the server's bytes, to match etcdctl's field order and nulls.
