@@ -54,7 +54,7 @@ private struct Setting: Sendable {
     }
 }
 
-private enum Caller: CaseIterable {
+private enum TestCaller: CaseIterable {
     case anonymous, impostor, v2User, v2Root, v3User, v3Root
 
     var token: String? {
@@ -84,9 +84,9 @@ private enum Caller: CaseIterable {
 private enum Audience {
     case everyone, v2Keys, v3Keys, v2Info, v3Info, administration, v2Users, v3Users, ownV3Account
 
-    func callers(in setting: Setting) -> [Caller] {
-        let all = Caller.allCases
-        let (v2, v3): ([Caller], [Caller]) = ([.v2User, .v2Root], [.v3User, .v3Root])
+    func callers(in setting: Setting) -> [TestCaller] {
+        let all = TestCaller.allCases
+        let (v2, v3): ([TestCaller], [TestCaller]) = ([.v2User, .v2Root], [.v3User, .v3Root])
         switch (setting.isV2On, setting.isV3On, self) {
         case (false, false, _), (_, _, .everyone), (true, false, .v2Info): return all
         case (true, _, .v2Keys): return v2
@@ -163,7 +163,7 @@ struct AccessMatrixTests {
                 let route = try #require(Route(Array(path.utf8), isV2Enabled: true, isJSONEnabled: true))
                 for (name, verb) in verbs where route.accepts(verb) {
                     for setting in settings {
-                        let admitted = try Caller.allCases.filter { caller in
+                        let admitted = try TestCaller.allCases.filter { caller in
                             try server.onLoop { setting.install(in: $0) }
                             var credentials = caller.password.map { "Basic \(Data($0.utf8).base64EncodedString())" }
                             // The v3 keys take a token, not a password.
@@ -185,7 +185,7 @@ struct AccessMatrixTests {
         for (call, admitted, expected) in results { #expect(admitted == expected, "\(call)") }
     }
 
-    private typealias Admission = (call: String, admitted: [Caller], expected: [Caller]?)
+    private typealias Admission = (call: String, admitted: [TestCaller], expected: [TestCaller]?)
 
     private static func callAllMethods(on loop: any EventLoop) throws -> [Admission] {
         var results: [Admission] = []
@@ -196,8 +196,8 @@ struct AccessMatrixTests {
             let replica = FakeReplica()
             let services = V3Services(
                 ServiceContext(replica, settings: V3Settings(), policy: setting.policy, hasher: hasher, loop: loop))
-            func admitted(to method: V3Method, _ message: ByteBuffer) -> [Caller] {
-                Caller.allCases.filter { caller in
+            func admitted(to method: V3Method, _ message: ByteBuffer) -> [TestCaller] {
+                TestCaller.allCases.filter { caller in
                     setting.install(in: replica)
                     let text = Self.call(method, message, as: caller)
                     return !Self.authErrors.contains { text.contains($0) }
@@ -226,8 +226,8 @@ struct AccessMatrixTests {
     }
 
     /// The error and the stream messages of a call, as text. Admission is synchronous: no caller sends a password.
-    private static func call(_ method: V3Method, _ message: ByteBuffer, as caller: Caller) -> String {
-        let client = V3Caller(address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
+    private static func call(_ method: V3Method, _ message: ByteBuffer, as caller: TestCaller) -> String {
+        let client = Caller(address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
         defer { client.cancel() }
         let responseStream = RecordingResponseStream()
         // Logging in verifies a password on another thread; `CrossAPIAccessTests` covers it.

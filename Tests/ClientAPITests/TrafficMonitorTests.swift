@@ -8,7 +8,7 @@ import Testing
 @Suite("The samples of etclitectl top")
 struct TrafficMonitorTests {
     private let monitor = TrafficMonitor()
-    private let caller = V3Caller(address: Array("[::1]:4711".utf8))
+    private let caller = Caller(address: Array("[::1]:4711".utf8))
 
     private func read(_ key: String) { monitor.count(.range(RangeRequest(KeyRange(Array(key.utf8)))), by: caller) }
 

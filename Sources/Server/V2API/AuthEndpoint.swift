@@ -95,7 +95,7 @@ package final class AuthEndpoint {
         }
         guard !parsed.password.isEmpty else { return propose(nil) }
         if let reason = PasswordHash.rejection(of: parsed.password) { return reject(.badRequest, reason, on: exchange) }
-        let caller = V3Caller(address: request.remoteAddress)
+        let caller = Caller(address: request.remoteAddress)
         caller.follow(exchange)
         authenticator.passwords.hasher.hash(parsed.password, for: caller) { [self] hash in
             guard exchange.isOpen else { return }

@@ -62,7 +62,7 @@ package final class KeysEndpoint {
         if let verdict = authenticator.cachedVerdict(request, on: exchange) {
             return authorize(verdict, operation, request, path, key, recursive: recursive, on: exchange)
         }
-        let caller = V3Caller(address: request.remoteAddress)
+        let caller = Caller(address: request.remoteAddress)
         caller.follow(exchange)
         authenticator.authenticate(request, of: caller, on: exchange) { [self] verdict in
             // The client may have disconnected during the password check.

@@ -85,7 +85,7 @@ package final class GRPCRouter: GRPCResponder {
         }
     }
 
-    private static func makeCompletion(to call: GRPCCall, of caller: V3Caller) -> UnaryCompletion {
+    private static func makeCompletion(to call: GRPCCall, of caller: Caller) -> UnaryCompletion {
         { result in
             caller.clearCancelHandlers()
             switch result {
@@ -116,9 +116,9 @@ package final class GRPCRouter: GRPCResponder {
         return client
     }
 
-    private func caller(of call: GRPCCall) -> V3Caller {
+    private func caller(of call: GRPCCall) -> Caller {
         let client = client(of: call)
-        let caller = V3Caller(
+        let caller = Caller(
             address: client.address, commonName: call.commonName, token: client.token.bytes,
             requiresLeader: call.hasLeader == "true")
         (caller.apiVersion, caller.account) = (call.clientAPIVersion, call.account)
@@ -139,9 +139,9 @@ extension GRPCCall {
 /// Sends the responses of a streaming call as gRPC messages.
 private final class GRPCResponseStream: ResponseStream {
     private let call: GRPCCall
-    private let caller: V3Caller
+    private let caller: Caller
 
-    init(_ call: GRPCCall, _ caller: V3Caller) {
+    init(_ call: GRPCCall, _ caller: Caller) {
         self.call = call
         self.caller = caller
     }

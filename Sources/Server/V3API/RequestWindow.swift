@@ -25,7 +25,7 @@ final class RequestWindow {
     var isFull: Bool { freeBytes <= 0 }
 
     /// Calls `body` now or at the caller's turn. The request keeps its place for as long as `body`'s argument exists.
-    func enter(_ caller: V3Caller, on loop: any EventLoop, bytes: Int = 1024, _ body: @escaping (AnyObject) -> Void) {
+    func enter(_ caller: Caller, on loop: any EventLoop, bytes: Int = 1024, _ body: @escaping (AnyObject) -> Void) {
         // The request retains its call, with the headers.
         let bytes = max(bytes, caller.account?[.call] ?? 0) + caller.token.count
         guard !isFull else {

@@ -7,7 +7,7 @@ import ReplicaRuntime
 final class RequireLeaderMonitor {
     private struct Stream {
         /// Becomes nil when the call ends.
-        weak var caller: V3Caller?
+        weak var caller: Caller?
         let end: () -> Void
     }
 
@@ -27,7 +27,7 @@ final class RequireLeaderMonitor {
         self.loop = loop
     }
 
-    func add(_ caller: V3Caller, end: @escaping () -> Void) {
+    func add(_ caller: Caller, end: @escaping () -> Void) {
         streams.append(Stream(caller: caller, end: end))
         if !isCheckScheduled { scheduleCheck() }
     }

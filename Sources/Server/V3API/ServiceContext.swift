@@ -65,18 +65,18 @@ package final class ServiceContext {
     }
 
     /// The error for a call that requires a leader, if this member knows none.
-    func missingLeaderError(for caller: V3Caller) -> V3Error? {
+    func missingLeaderError(for caller: Caller) -> V3Error? {
         caller.requiresLeader && replica.status.leader == 0 ? .noLeader : nil
     }
 
-    func authorize(_ caller: V3Caller, _ permission: RequiredPermission) throws(V3Error) {
+    func authorize(_ caller: Caller, _ permission: RequiredPermission) throws(V3Error) {
         if let error = missingLeaderError(for: caller) { throw error }
         try authorizer.authorize(caller, permission)
     }
 
     /// Executes a read with a small result, and denies it if the caller has lost permission by the time it completes.
     func read(
-        _ operation: Operation, isSerializable: Bool, _ caller: V3Caller,
+        _ operation: Operation, isSerializable: Bool, _ caller: Caller,
         _ completion: @escaping (MVCCResult<OperationResult>) -> Void
     ) {
         kv.readAll(caller.makeCursor(operation), isSerializable: isSerializable, admit: caller.makeCursorAdmission()) { [self] in

@@ -27,7 +27,7 @@ extension ResponseStream {
     var eventFormat: JSONTranscoder? { nil }
 }
 
-/// The handler of a streaming call's requests. Cancellation is reported through the call's `V3Caller`.
+/// The handler of a streaming call's requests. Cancellation is reported through the call's `Caller`.
 protocol RequestStream: AnyObject {
     /// Receives an encoded message.
     func receive(_ message: ByteBuffer)
@@ -44,15 +44,15 @@ extension RequestStream {
 
 /// A v3 method: its handler and its JSON mapping. A class, so that a lookup copies nothing.
 final class V3Method {
-    typealias Serve = (ByteBuffer, V3Caller, @escaping UnaryCompletion) -> Void
-    typealias Open = (V3Caller, any ResponseStream) -> any RequestStream
+    typealias Serve = (ByteBuffer, Caller, @escaping UnaryCompletion) -> Void
+    typealias Open = (Caller, any ResponseStream) -> any RequestStream
 
     enum Handler {
         case unary(Serve)
         case stream(Open)
 
         /// A unary handler that either throws or calls its completion.
-        static func throwing(_ serve: @escaping (ByteBuffer, V3Caller, @escaping UnaryCompletion) throws(V3Error) -> Void) -> Self
+        static func throwing(_ serve: @escaping (ByteBuffer, Caller, @escaping UnaryCompletion) throws(V3Error) -> Void) -> Self
         {
             .unary { message, caller, completion in
                 do throws(V3Error) { try serve(message, caller, completion) } catch { completion(.failure(error)) }

@@ -17,9 +17,9 @@ private final class RejectedStream: RequestStream {
 /// Counts the requests of a call.
 private final class CountingStream: RequestStream {
     private let handler: any RequestStream
-    private let caller: V3Caller
+    private let caller: Caller
 
-    init(_ handler: any RequestStream, _ caller: V3Caller) { (self.handler, self.caller) = (handler, caller) }
+    init(_ handler: any RequestStream, _ caller: Caller) { (self.handler, self.caller) = (handler, caller) }
 
     func receive(_ message: ByteBuffer) {
         caller.recordReceived(message)
@@ -52,7 +52,7 @@ package final class V3Services {
 
     /// Opens a streaming call.
     func open(
-        _ open: @escaping V3Method.Open, _ caller: V3Caller, _ responseStream: any ResponseStream
+        _ open: @escaping V3Method.Open, _ caller: Caller, _ responseStream: any ResponseStream
     ) -> any RequestStream {
         if caller.requiresLeader {
             leaderMonitor.add(caller) { [weak caller, weak responseStream] in
@@ -261,7 +261,7 @@ package final class V3Services {
 
     /// Serves a unary call, after catching up if its token is newer than this member's state.
     private static func serveWhenCurrent(
-        _ message: ByteBuffer, _ caller: V3Caller, _ context: ServiceContext, _ serve: @escaping V3Method.Serve,
+        _ message: ByteBuffer, _ caller: Caller, _ context: ServiceContext, _ serve: @escaping V3Method.Serve,
         _ completion: @escaping UnaryCompletion
     ) {
         if context.authorizer.needsCatchUp(for: caller) {
@@ -277,7 +277,7 @@ package final class V3Services {
     /// Serves a unary call, and retries it once after catching up if it is rejected immediately. Another member may have
     /// acknowledged a new permission or a cleared alarm that this member has not applied yet.
     private static func serveWithRetry(
-        _ message: ByteBuffer, _ caller: V3Caller, _ authorizer: V3Authorizer, _ serve: @escaping V3Method.Serve,
+        _ message: ByteBuffer, _ caller: Caller, _ authorizer: V3Authorizer, _ serve: @escaping V3Method.Serve,
         _ completion: @escaping UnaryCompletion
     ) {
         var (isImmediate, isRejected) = (true, false)
@@ -293,7 +293,7 @@ package final class V3Services {
     /// Registers a unary method whose request is a SwiftProtobuf message. `serve` either throws or calls its completion.
     func add<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
         _ name: String, _ paths: [String], _ rule: AccessRule, _ responseType: Response.Type,
-        _ serve: @escaping (Request, V3Caller, @escaping UnaryCompletion) throws(V3Error) -> Void
+        _ serve: @escaping (Request, Caller, @escaping UnaryCompletion) throws(V3Error) -> Void
     ) {
         let handler = V3Method.Handler.throwing { (message, caller, completion) throws(V3Error) in
             try serve(Request(decoding: message), caller, completion)

@@ -31,7 +31,7 @@ struct CallTests {
         replica.propose(.operation(.put(request)), client: []) { _ in }
     }
 
-    private func open(_ method: String, _ responseStream: CollectingResponseStream, _ caller: V3Caller = V3Caller(address: []))
+    private func open(_ method: String, _ responseStream: CollectingResponseStream, _ caller: Caller = Caller(address: []))
         throws -> any RequestStream
     {
         guard case .stream(let open)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
@@ -101,7 +101,7 @@ struct CallTests {
 
     @Test("A watch ID is free as soon as it is cancelled, and a cancellation is reported only once")
     func cancelledWatchIDIsReusable() throws {
-        let (responseStream, caller) = (CollectingResponseStream(), V3Caller(chargedTo: services.context.budget))
+        let (responseStream, caller) = (CollectingResponseStream(), Caller(chargedTo: services.context.budget))
         let call = try open("/etcdserverpb.Watch/Watch", responseStream, caller)
         var cancel = Etcdserverpb_WatchRequest()
         cancel.cancelRequest.watchID = 4
@@ -119,7 +119,7 @@ struct CallTests {
 
     @Test func watchBeyondItsShareIsCancelledAlone() throws {
         let responseStream = CollectingResponseStream()
-        let call = try open("/etcdserverpb.Watch/Watch", responseStream, V3Caller(chargedTo: MemoryBudget(maxBytes: 100_000)))
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream, Caller(chargedTo: MemoryBudget(maxBytes: 100_000)))
         for _ in 0..<200 { call.receive(watch("a")) }
         let rejection = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
         #expect(
@@ -140,7 +140,7 @@ struct CallTests {
 
     @Test func revokedWatchesEndInSlicesAndGetNoEventMeanwhile() throws {
         let responseStream = CollectingResponseStream()
-        let call = WatchCall(services.context, V3Caller(address: []), responseStream)
+        let call = WatchCall(services.context, Caller(address: []), responseStream)
         for _ in 0..<300 { call.receive(watch("a")) }
         let root = Array("root".utf8)
         for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
@@ -195,7 +195,7 @@ struct CallTests {
         for service in ["", "nosuch"] {
             var request = Grpc_Health_V1_HealthCheckRequest()
             request.service = service
-            check(request.encoded, V3Caller(address: [])) { result in
+            check(request.encoded, Caller(address: [])) { result in
                 switch result {
                 case .success(let body): checked.send(body)
                 case .failure(let error): errors.append(error)
@@ -218,7 +218,7 @@ struct CallTests {
         guard case .unary(let call)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         replica.store.heldReclaims = []
         for _ in 0..<100 {
-            let caller = V3Caller(address: [])
+            let caller = Caller(address: [])
             call(ByteBuffer(), caller) { _ in }
             caller.cancel()
         }
@@ -263,7 +263,7 @@ struct CallTests {
         // A read would fail with this instead.
         replica.store.unavailable = .timedOut
         var failure: V3Error?
-        Concurrency(services.context).read(Concurrency.range(below: root, order: .ascending), V3Caller(address: [])) {
+        Concurrency(services.context).read(Concurrency.range(below: root, order: .ascending), Caller(address: [])) {
             if case .failure(let error) = $0 { failure = error }
         }
         #expect(failure == V3Error.permissionDenied.withoutCode)
@@ -274,7 +274,7 @@ struct CallTests {
         let cases: [(Int, Int, Int)] = [(0, 0, 0), (1, 0, 1), (1, 2_000_000, 1)]
         for (count, bytes, pauses) in cases {
             let (responseStream, served) = (CollectingResponseStream(), CollectingResponseStream())
-            let buffered = BufferedRequestStream(V3Caller(address: []), responseStream) { HealthWatchCall(served) }
+            let buffered = BufferedRequestStream(Caller(address: []), responseStream) { HealthWatchCall(served) }
             var request = Grpc_Health_V1_HealthCheckRequest()
             request.service = String(repeating: "s", count: bytes)
             for _ in 0..<count { buffered.receive(request.encoded) }
@@ -286,7 +286,7 @@ struct CallTests {
 
     @Test("A snapshot call that is rejected immediately is not retained by its caller")
     func rejectedSnapshotCallIsNotRetained() {
-        let (responseStream, caller) = (CollectingResponseStream(), V3Caller(address: []))
+        let (responseStream, caller) = (CollectingResponseStream(), Caller(address: []))
         // As the transports do.
         responseStream.onFinish = { caller.clearCancelHandlers() }
         weak var retained: SnapshotCall?
@@ -309,12 +309,12 @@ struct CallTests {
         replica.tokens[SimpleToken.digest(Array(secret.utf8))] = root
         let (method, token) = ("/etcdserverpb.Lease/LeaseKeepAlive", Array("\(secret).1".utf8))
         let (responseStream, other) = (CollectingResponseStream(), CollectingResponseStream())
-        let call = try open(method, responseStream, V3Caller(address: [], token: token))
+        let call = try open(method, responseStream, Caller(address: [], token: token))
         call.receive(ByteBuffer())
         replica.tokens = [:]
         call.receive(ByteBuffer())
         #expect(responseStream.messages.count == 2 && responseStream.end == nil)
-        try open(method, other, V3Caller(address: [], token: token)).receive(ByteBuffer())
+        try open(method, other, Caller(address: [], token: token)).receive(ByteBuffer())
         #expect(other.messages.isEmpty && other.end != nil, "the expired token opens no new stream")
         replica.changeV3Auth(.changePassword([2], of: root), client: Array("root@x".utf8)) { _ in }
         call.receive(ByteBuffer())
@@ -337,7 +337,7 @@ struct CallTests {
 
     @Test("Cancelling a call removes its watches and its place in a lock's queue")
     func cancellationRemovesWatchesAndLockWaiter() throws {
-        let (responseStream, caller) = (CollectingResponseStream(), V3Caller(address: []))
+        let (responseStream, caller) = (CollectingResponseStream(), Caller(address: []))
         let call = try open("/etcdserverpb.Watch/Watch", responseStream, caller)
         call.receive(watch("a"))
         #expect(replica.openStreams == 1)
@@ -350,7 +350,7 @@ struct CallTests {
         var request = V3lockpb_LockRequest()
         request.name = Data("l".utf8)
         var grantCount = 0
-        let callers = (0..<3).map { _ in V3Caller(address: []) }
+        let callers = (0..<3).map { _ in Caller(address: []) }
         for caller in callers { lock(request.encoded, caller) { _ in grantCount += 1 } }
         #expect(grantCount == 1)
         callers[1].cancel()
@@ -369,7 +369,7 @@ struct CallTests {
         let responseStream = CollectingResponseStream()
         let loop = EmbeddedEventLoop()
         let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
-        let call = RangeStreamCall(services.context, V3Caller(address: []), responseStream)
+        let call = RangeStreamCall(services.context, Caller(address: []), responseStream)
         var request = Etcdserverpb_RangeRequest()
         (request.key, request.rangeEnd) = (Data("k".utf8), Data("l".utf8))
         responseStream.isWritable = false
@@ -397,8 +397,8 @@ struct CallTests {
         for number in 0..<5 { put("k\(number)", String(repeating: "v", count: 700_000)) }
         put("s")
         var results: [String] = []
-        func sendRange(_ name: String, _ key: String, _ given: V3Caller? = nil) throws {
-            let caller = given ?? V3Caller(chargedTo: services.context.budget, on: loop)
+        func sendRange(_ name: String, _ key: String, _ given: Caller? = nil) throws {
+            let caller = given ?? Caller(chargedTo: services.context.budget, on: loop)
             var request = Etcdserverpb_RangeRequest()
             (request.key, request.rangeEnd) = (Data(key.utf8), Data([key.utf8.first.map { $0 + 1 } ?? 0]))
             range(request.encoded, caller) { result in
@@ -411,9 +411,9 @@ struct CallTests {
             }
         }
         try sendRange("first", "k")
-        let unread = (0..<200).map { _ in V3Caller(chargedTo: services.context.budget, on: loop) }
+        let unread = (0..<200).map { _ in Caller(chargedTo: services.context.budget, on: loop) }
         for caller in unread { _ = caller.reserve(.response, 1 << 20) }
-        let cancelled = V3Caller(chargedTo: services.context.budget, on: loop)
+        let cancelled = Caller(chargedTo: services.context.budget, on: loop)
         try sendRange("leaving", "k", cancelled)
         try sendRange("second", "k")
         try sendRange("short", "s")
@@ -431,7 +431,7 @@ struct CallTests {
         replica.leader = 0
         for requires in [true, false] {
             let responseStream = CollectingResponseStream()
-            let call = try open("/etcdserverpb.Watch/Watch", responseStream, V3Caller(address: [], requiresLeader: requires))
+            let call = try open("/etcdserverpb.Watch/Watch", responseStream, Caller(address: [], requiresLeader: requires))
             call.receive(watch("a"))
             #expect(responseStream.end == (requires ? .some(.noLeader) : nil))
         }
@@ -483,7 +483,7 @@ struct CallTests {
                         bytes[index] = UInt8.random(in: 0...255, using: &generator)
                     }
                 }
-                let (message, caller) = (ByteBuffer(bytes: bytes), V3Caller(address: []))
+                let (message, caller) = (ByteBuffer(bytes: bytes), Caller(address: []))
                 switch method.handler {
                 case .unary(let serve): serve(message, caller) { _ in }
                 case .stream(let open) where method.name != "/etcdserverpb.Maintenance/Snapshot":

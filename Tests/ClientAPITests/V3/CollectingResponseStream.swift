@@ -32,7 +32,7 @@ final class CollectingResponseStream: ResponseStream {
     }
 }
 
-extension V3Caller {
+extension Caller {
     convenience init(chargedTo budget: MemoryBudget, on loop: EmbeddedEventLoop = EmbeddedEventLoop()) {
         self.init(address: [])
         account = MemoryAccount(ConnectionMemory(budget, of: EmbeddedChannel(loop: loop)))

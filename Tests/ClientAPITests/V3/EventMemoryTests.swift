@@ -26,7 +26,7 @@ struct EventMemoryTests {
     @Test(arguments: [false, true])
     func streamThatWaitsForMemoryDeliversOrEnds(isFreed: Bool) {
         let budget = MemoryBudget(maxBytes: 1 << 20)
-        let (other, caller) = (V3Caller(chargedTo: budget, on: loop), V3Caller(chargedTo: budget, on: loop))
+        let (other, caller) = (Caller(chargedTo: budget, on: loop), Caller(chargedTo: budget, on: loop))
         let stream = CollectingResponseStream()
         let (admission, handler) = (EventAdmission(caller, stream, loop: loop), HealthWatchCall(stream))
         #expect(other.reserve(.response, 2 << 20) && !admission.admits(2 << 20, orResumes: handler) && !admission.isOpen)

@@ -27,7 +27,7 @@ struct JWTWorkerTests {
             let worker = JWTWorker(provider, loop: loop, permits: FairSemaphore(limit: 1))
             var outcomes: [Outcome] = []
             for (position, request) in requests.enumerated() {
-                worker.verify(request.token, for: V3Caller(address: Array(request.address.utf8))) { verdict in
+                worker.verify(request.token, for: Caller(address: Array(request.address.utf8))) { verdict in
                     let isCached = worker.knownVerdict(on: request.token) != nil
                     outcomes.append(Outcome(position: position, verdict: verdict, isCached: isCached))
                     if outcomes.count == requests.count { promise.succeed(outcomes) }
@@ -56,7 +56,7 @@ struct JWTWorkerTests {
         let (loop, semaphore) = (EmbeddedEventLoop(), FairSemaphore(limit: 1))
         let checks = SharedChecks<String, Bool>(semaphore, loop: loop)
         var running: FairSemaphore.Permit? = semaphore.acquire(from: [], on: loop) { _ in }
-        let callers = (0..<3).map { _ in V3Caller(address: []) }
+        let callers = (0..<3).map { _ in Caller(address: []) }
         var steps: [String] = []
         for (number, caller) in callers.enumerated() {
             checks.add("token", of: caller) { permit in

@@ -28,7 +28,7 @@ struct LockCancellationTests {
             \.lease)
     }
 
-    private func call(_ method: String, lease: Int64, _ caller: V3Caller = V3Caller(address: [])) throws {
+    private func call(_ method: String, lease: Int64, _ caller: Caller = Caller(address: [])) throws {
         guard case .unary(let serve)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         // `CampaignRequest` has the same field numbers for the name and the lease.
         var request = V3lockpb_LockRequest()
@@ -37,7 +37,7 @@ struct LockCancellationTests {
     }
 
     private func callAndCancelDuringCommit(_ method: String, lease: Int64) throws {
-        let caller = V3Caller(address: [])
+        let caller = Caller(address: [])
         replica.store.onApply = { _ in caller.cancel() }
         defer { replica.store.onApply = nil }
         try call(method, lease: lease, caller)
@@ -64,7 +64,7 @@ struct LockCancellationTests {
     func cancelledRepeatRemovesWaiterKey(method: String) throws {
         try call(method, lease: 1)
         try call(method, lease: 2)
-        let caller = V3Caller(address: [])
+        let caller = Caller(address: [])
         try call(method, lease: 2, caller)
         #expect(queue == [1, 2])
         caller.cancel()
@@ -78,7 +78,7 @@ struct LockCancellationTests {
         var request = V3lockpb_LockRequest()
         (request.name, request.lease) = (Data("l".utf8), 2)
         var isGranted: Bool?
-        serve(request.encoded, V3Caller(address: [])) { isGranted = (try? $0.get()) != nil }
+        serve(request.encoded, Caller(address: [])) { isGranted = (try? $0.get()) != nil }
         let key = Array("l/2".utf8)
         _ = replica.store.apply(.operation(.delete(DeleteRequest(KeyRange(key)))))
         if isRecreated { _ = replica.store.apply(.operation(.put(PutRequest(key: key, value: [])))) }
@@ -96,7 +96,7 @@ struct LockCancellationTests {
     @Test("A call that is cancelled after its client has repeated it leaves the key to the repeated call", arguments: methods)
     func lateCancellationKeepsKeyOfRepeatedCall(method: String) throws {
         try call(method, lease: 1)
-        let first = V3Caller(address: [])
+        let first = Caller(address: [])
         try call(method, lease: 2, first)
         // The member of the first call hangs: it keeps the cleanup, and runs it once the repeated call holds the lock.
         let cleanUp = try #require(first.undoOnCancel)

@@ -19,8 +19,8 @@ struct RequestWindowTests {
     @Test func cancelledLeaseRequestsAreBoundedAndDoNotDelayAnotherHost() throws {
         let loop = EmbeddedEventLoop()
         let service = LeaseService(makeContext(on: loop))
-        func call(from address: String) -> V3Caller {
-            let caller = V3Caller(address: Array(address.utf8))
+        func call(from address: String) -> Caller {
+            let caller = Caller(address: Array(address.utf8))
             service.timeToLive(.init(), caller) { _ in }
             return caller
         }
@@ -44,7 +44,7 @@ struct RequestWindowTests {
         let (service, token) = (LeaseService(makeContext()), [UInt8](repeating: 65, count: 1 << 20))
         replica.store.heldLookups = []
         for _ in 0..<100 {
-            let caller = V3Caller(address: Array("a:1".utf8), token: token)
+            let caller = Caller(address: Array("a:1".utf8), token: token)
             service.timeToLive(.init(), caller) { _ in }
             caller.cancel()
         }
@@ -54,7 +54,7 @@ struct RequestWindowTests {
 
     @Test func cancelledLoginDoesNotRetainItsCall() {
         replica.heldV3AuthChanges = []
-        var caller = V3Caller(address: [])
+        var caller = Caller(address: [])
         makeContext().authorizer.makeToken(for: [1], revision: 1, caller) { [caller] _ in extendLifetime(caller) }
         caller.cancel()
         let isReleased = isKnownUniquelyReferenced(&caller)
@@ -67,7 +67,7 @@ struct RequestWindowTests {
         replica.store.heldLookups = []
         var request = Etcdserverpb_LeaseTimeToLiveRequest()
         request.keys = true
-        LeaseService(makeContext()).timeToLive(request, V3Caller(address: [])) { _ in }
+        LeaseService(makeContext()).timeToLive(request, Caller(address: [])) { _ in }
         let check = replica.store.heldLookups?.popLast()
         check?(.success(LeaseTime(grantedSeconds: 5, remainingSeconds: 5)))
         let listings = replica.store.heldLookups.take()?.count
@@ -78,7 +78,7 @@ struct RequestWindowTests {
         var request = V3electionpb_ResignRequest()
         request.leader.rev = 1
         var response: Result<ByteBuffer, V3Error>?
-        ElectionService(makeContext()).resign(request, V3Caller(address: [])) { response = $0 }
+        ElectionService(makeContext()).resign(request, Caller(address: [])) { response = $0 }
         #expect(response == .failure(V3Error(.unknown, "etcdserver: key is not provided")))
     }
 }

@@ -196,7 +196,7 @@ struct V3AuthorizerTests {
         ] { replica.changeV3Auth(command, client: Array("root@@".utf8)) { _ in } }
     }
 
-    private func error(_ caller: V3Caller, _ key: [UInt8]) -> V3Error? {
+    private func error(_ caller: Caller, _ key: [UInt8]) -> V3Error? {
         do throws(V3Error) {
             try authorizer.authorize(caller, .operation(.range(RangeRequest(KeyRange(key)))))
             return nil
@@ -207,10 +207,10 @@ struct V3AuthorizerTests {
 
     @Test("A certificate identifies the user unless a token is sent")
     func certificateIdentifiesUserUnlessTokenIsSent() {
-        let caller = V3Caller(address: Array("@".utf8), commonName: [7])
+        let caller = Caller(address: Array("@".utf8), commonName: [7])
         #expect(error(caller, [9]) == nil && error(caller, [8]) == .permissionDenied && caller.client == [7] + Array("@@".utf8))
-        #expect(error(V3Caller(address: [], commonName: [6]), [9]) == .permissionDenied)
-        #expect(error(V3Caller(address: [], commonName: BuiltIn.root, token: [1]), [9]) == .tokenInvalid)
+        #expect(error(Caller(address: [], commonName: [6]), [9]) == .permissionDenied)
+        #expect(error(Caller(address: [], commonName: BuiltIn.root, token: [1]), [9]) == .tokenInvalid)
     }
 
     @Test func concurrentLeaseListingsShareTheirParallelLookups() {
@@ -218,7 +218,7 @@ struct V3AuthorizerTests {
         var allowed = 0
         replica.store.heldLookups = []
         for _ in 0..<100 {
-            leases.check(V3Caller(address: []), may: .read, leases: ArraySlice(1...70)) { if $0 == nil { allowed += 1 } }
+            leases.check(Caller(address: []), may: .read, leases: ArraySlice(1...70)) { if $0 == nil { allowed += 1 } }
         }
         #expect(replica.store.heldLookups?.count == 352)
         while let answer = replica.store.heldLookups?.popLast() { answer(.success(nil)) }
@@ -228,18 +228,18 @@ struct V3AuthorizerTests {
     @Test("A token newer than the applied index makes the member catch up")
     func tokenAheadOfAppliedIndexNeedsCatchUp() throws {
         let secret = SimpleToken.random()
-        let caller = V3Caller(address: [], token: Array("\(secret).\(replica.appliedIndex + 1)".utf8))
+        let caller = Caller(address: [], token: Array("\(secret).\(replica.appliedIndex + 1)".utf8))
         #expect(authorizer.needsCatchUp(for: caller))
         replica.tokens[SimpleToken.digest(Array(secret.utf8))] = [7]
         #expect(!authorizer.needsCatchUp(for: caller) && error(caller, [9]) == nil)
         #expect(
             !authorizer.needsCatchUp(
-                for: V3Caller(address: [], token: Array("\(SimpleToken.random()).\(replica.appliedIndex)".utf8))))
+                for: Caller(address: [], token: Array("\(SimpleToken.random()).\(replica.appliedIndex)".utf8))))
     }
 
     @Test("A read result is withheld if the permission was lost during the read")
     func readResultIsWithheldAfterPermissionLoss() {
-        let caller = V3Caller(address: [], commonName: [7])
+        let caller = Caller(address: [], commonName: [7])
         let read = Operation.range(RangeRequest(KeyRange([9])))
         #expect(error(caller, [9]) == nil && authorizer.mayStillRead(caller, read))
         replica.changeV3Auth(.deleteUser([7]), client: Array("root@@".utf8)) { _ in }

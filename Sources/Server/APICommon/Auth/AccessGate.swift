@@ -31,7 +31,7 @@ package final class AccessGate {
             let caches = [authenticator.passwords, authorizer.passwords]
             return caches.contains { $0.isKnown(basic.password, of: basic.user, from: address) } ? basic.user : nil
         }
-        let caller = V3Caller(address: [], token: token)
+        let caller = Caller(address: [], token: token)
         if !authorizer.needsVerification(caller) { try? authorizer.identify(caller) }
         return caller.identity?.user
     }
@@ -42,7 +42,7 @@ package final class AccessGate {
     }
 
     /// Sets the caller's identities and reports nil if the handler may run. `then` is called once, possibly before this returns.
-    package func admit(_ caller: V3Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
+    package func admit(_ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
         check(caller, rule) { [self] rejection in
             guard rejection == nil, rule.isLinearizable else { return then(rejection) }
             caller.catchUp(replica) { [self] reason in
@@ -54,7 +54,7 @@ package final class AccessGate {
     }
 
     /// Whether an admitted caller still passes `rule`, for a handler that has waited. A password change invalidates an identity.
-    package func stillAllows(_ caller: V3Caller?, _ rule: AccessRule) -> Bool {
+    package func stillAllows(_ caller: Caller?, _ rule: AccessRule) -> Bool {
         let state = replica.authStores
         var principal = AccessPolicy.Principal()
         if let identity = caller?.v2Identity, state.v2.user(identity.user)?.password == identity.password {
@@ -66,7 +66,7 @@ package final class AccessGate {
         return authorizer.policy.allows(rule, principal, in: state)
     }
 
-    private func check(_ caller: V3Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
+    private func check(_ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
         (caller.identity, caller.v2Identity) = (nil, nil)
         if stillAllows(nil, rule) { return then(nil) }
         switch rule {
@@ -91,7 +91,7 @@ package final class AccessGate {
 
     /// Tries the v2 users, then the v3 users: one name may exist in both, with different passwords and roles.
     private func checkPassword(
-        _ credentials: BasicCredentials, _ caller: V3Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void
+        _ credentials: BasicCredentials, _ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void
     ) {
         func verify(in cache: CredentialCache?, next: @escaping (_ isRight: Bool) -> Void) {
             guard let cache else { return next(false) }
@@ -109,13 +109,13 @@ package final class AccessGate {
         }
     }
 
-    private func v2Identity(of name: AuthName) -> V3Caller.Identity? {
+    private func v2Identity(of name: AuthName) -> Caller.Identity? {
         guard replica.isV2AuthEnabled, let user = replica.authStores.v2.user(name) else { return nil }
-        return V3Caller.Identity(user: name, password: user.password)
+        return Caller.Identity(user: name, password: user.password)
     }
 
     /// The error that etcd returns in the same situation; nil if the caller passes.
-    private func rejection(of caller: V3Caller, _ rule: AccessRule) -> Rejection? {
+    private func rejection(of caller: Caller, _ rule: AccessRule) -> Rejection? {
         if stillAllows(caller, rule) { return nil }
         guard let user = caller.identity?.user else {
             return .denied(caller.v2Identity != nil ? .permissionDenied : caller.token.isEmpty ? .userEmpty : .tokenInvalid)

@@ -47,7 +47,7 @@ package final class Authenticator {
 
     /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
     package func authenticate(
-        _ request: HTTPRequest, of caller: V3Caller, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void
+        _ request: HTTPRequest, of caller: Caller, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void
     ) {
         guard let field = request.bytes(of: .authorization), !field.isEmpty else {
             return completion(verdictFromCertificate(request))

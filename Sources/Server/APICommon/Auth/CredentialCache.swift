@@ -44,7 +44,7 @@ package final class CredentialCache {
     }
 
     /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
-    package func check(_ password: [UInt8], of user: AuthName, for caller: V3Caller, then: @escaping (Verdict) -> Void) {
+    package func check(_ password: [UInt8], of user: AuthName, for caller: Caller, then: @escaping (Verdict) -> Void) {
         let cacheKey = cacheKey(password, of: user)
         if let verdict = promptVerdict(cacheKey, of: user, from: caller.address) { return then(verdict) }
         if let known = results[cacheKey] {

@@ -32,7 +32,7 @@ package final class JWTWorker {
     }
 
     /// Calls `completion` in a later tick, unless the caller cancels first.
-    func verify(_ token: [UInt8], for caller: V3Caller, _ completion: @escaping (Verdict) -> Void) {
+    func verify(_ token: [UInt8], for caller: Caller, _ completion: @escaping (Verdict) -> Void) {
         let check = { [self, provider] (permit: FairSemaphore.Permit) in
             run(with: permit, { await provider.verify(token) }) { [self] claims in
                 if let claims { remember(claims, of: token) }
@@ -43,7 +43,7 @@ package final class JWTWorker {
     }
 
     /// Calls `completion` in a later tick, unless the caller cancels first.
-    func sign(_ claims: JWTProvider.Claims, for caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void) {
+    func sign(_ claims: JWTProvider.Claims, for caller: Caller, _ completion: @escaping (Result<String, V3Error>) -> Void) {
         caller.waitForTurn(at: permits, on: loop) { [self, provider] permit in
             run(with: permit, { await provider.sign(claims) }) { [self] token in
                 if caller.isCancelled { return }

@@ -27,7 +27,7 @@ package struct PasswordHasher {
     }
 
     /// Hashes a password for storage, unless the caller cancels before its turn. The result is nil only when out of memory.
-    package func hash(_ password: [UInt8], for caller: V3Caller, then: @escaping ([UInt8]?) -> Void) {
+    package func hash(_ password: [UInt8], for caller: Caller, then: @escaping ([UInt8]?) -> Void) {
         caller.waitForTurn(at: shared.passwords, on: loop) { [format] permit in
             BackgroundPool.requests.run(on: loop, { format.make(password) }) { result in
                 withExtendedLifetime(permit) { then(result.get()) }

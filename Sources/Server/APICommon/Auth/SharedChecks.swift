@@ -15,7 +15,7 @@ final class SharedChecks<Credentials: Hashable, Verdict> {
     ///   - check: Must lead to a call of `complete` in a later tick, and keep the permit until then.
     ///   - completion: Called once, unless the caller cancels first.
     func add(
-        _ credentials: Credentials, of caller: V3Caller, check: @escaping (FairSemaphore.Permit) -> Void,
+        _ credentials: Credentials, of caller: Caller, check: @escaping (FairSemaphore.Permit) -> Void,
         completion: @escaping (Verdict) -> Void
     ) {
         if caller.isCancelled { return }

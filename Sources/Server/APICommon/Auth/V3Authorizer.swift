@@ -46,7 +46,7 @@ package final class V3Authorizer {
     /// Authenticates the caller again and checks `permission`, for a later message of a stream that `AccessGate` has admitted.
     ///
     /// - Throws: The error that etcd returns in the same situation.
-    package func authorize(_ caller: V3Caller, _ permission: RequiredPermission) throws(V3Error) {
+    package func authorize(_ caller: Caller, _ permission: RequiredPermission) throws(V3Error) {
         if case .anyone = permission { return }
         guard backend.isV3AuthEnabled else {
             caller.identity = nil
@@ -63,7 +63,7 @@ package final class V3Authorizer {
     }
 
     /// Checks an authenticated caller's permissions on every key of `operation`.
-    package func checkPermissions(of caller: V3Caller, to operation: Operation) throws(V3Error) {
+    package func checkPermissions(of caller: Caller, to operation: Operation) throws(V3Error) {
         guard backend.isV3AuthEnabled else { return }
         let store = backend.v3AuthStore
         if let revision = caller.identity?.revision, revision < store.revision { throw .authRevisionOld }
@@ -73,12 +73,12 @@ package final class V3Authorizer {
     private var areKeysClosed: Bool { backend.isV2AuthEnabled && !policy.allows(.keys(.v3), in: backend.authStores) }
 
     /// Whether a read result may still be returned: the permission may have been revoked during the read.
-    package func mayStillRead(_ caller: V3Caller, _ operation: Operation) -> Bool {
+    package func mayStillRead(_ caller: Caller, _ operation: Operation) -> Bool {
         guard backend.isV3AuthEnabled else { return !areKeysClosed }
         return isCurrent(caller.identity) && backend.v3AuthStore.allows(caller.identity?.user, operation)
     }
 
-    package func mayStillRead(_ identity: V3Caller.Identity?, _ range: KeyRange) -> Bool {
+    package func mayStillRead(_ identity: Caller.Identity?, _ range: KeyRange) -> Bool {
         guard backend.isV3AuthEnabled else { return !areKeysClosed }
         return isCurrent(identity) && backend.v3AuthStore.allows(identity?.user, .read, range)
     }
@@ -86,7 +86,7 @@ package final class V3Authorizer {
     /// Whether the caller's token has already authenticated this call. That remains valid after the token expires.
     ///
     /// - Throws: If the user has been deleted or its password has changed.
-    package func isStillAuthenticated(_ caller: V3Caller) throws(V3Error) -> Bool {
+    package func isStillAuthenticated(_ caller: Caller) throws(V3Error) -> Bool {
         guard backend.isV3AuthEnabled, caller.identity != nil, !caller.token.isEmpty else { return false }
         guard isCurrent(caller.identity) else { throw .tokenInvalid }
         // A simple token stays valid while it is used, and the client's other calls rely on that.
@@ -95,7 +95,7 @@ package final class V3Authorizer {
     }
 
     /// A password change invalidates identities that were established with the old password.
-    private func isCurrent(_ identity: V3Caller.Identity?) -> Bool {
+    private func isCurrent(_ identity: Caller.Identity?) -> Bool {
         guard let identity, let user = backend.v3AuthStore.user(identity.user) else { return false }
         return user.password == identity.password
     }
@@ -106,7 +106,7 @@ package final class V3Authorizer {
     ///
     /// Every route asks this before it identifies a caller, and also while authentication is off, because a stream may still be
     /// open when it is turned on.
-    package func needsVerification(_ caller: V3Caller) -> Bool {
+    package func needsVerification(_ caller: Caller) -> Bool {
         guard let jwt, caller.tokenVerdict == nil, !caller.token.isEmpty else { return false }
         caller.tokenVerdict = jwt.knownVerdict(on: Self.withoutBearerPrefix(caller.token))
         return caller.tokenVerdict == nil
@@ -118,7 +118,7 @@ package final class V3Authorizer {
     /// during the wait is seen.
     ///
     /// - Parameter completion: Called in a later tick, unless the caller cancels first.
-    package func verifyToken(of caller: V3Caller, _ completion: @escaping () -> Void) {
+    package func verifyToken(of caller: Caller, _ completion: @escaping () -> Void) {
         jwt?.verify(Self.withoutBearerPrefix(caller.token), for: caller) { verdict in
             caller.tokenVerdict = verdict
             completion()
@@ -126,7 +126,7 @@ package final class V3Authorizer {
     }
 
     /// Sets the caller's identity, or nil if it has no credentials. A JWT that has not been verified is invalid.
-    package func identify(_ caller: V3Caller) throws(V3Error) {
+    package func identify(_ caller: Caller) throws(V3Error) {
         caller.identity = nil
         let token = Self.withoutBearerPrefix(caller.token)
         guard !token.isEmpty else {
@@ -157,13 +157,13 @@ package final class V3Authorizer {
 
     private static var unixSeconds: Int64 { Int64(Date().timeIntervalSince1970) }
 
-    private static func validClaims(of caller: V3Caller) -> JWTProvider.Claims? {
+    private static func validClaims(of caller: Caller) -> JWTProvider.Claims? {
         guard case .signed(let claims)? = caller.tokenVerdict, claims.isValid(at: unixSeconds) else { return nil }
         return claims
     }
 
-    func identity(of user: AuthName) -> V3Caller.Identity {
-        V3Caller.Identity(user: user, password: backend.v3AuthStore.user(user)?.password)
+    func identity(of user: AuthName) -> Caller.Identity {
+        Caller.Identity(user: user, password: backend.v3AuthStore.user(user)?.password)
     }
 
     /// Browsers and proxies put `Bearer ` before the token.
@@ -173,7 +173,7 @@ package final class V3Authorizer {
     }
 
     /// Whether the caller's token is so recent that this member may not have applied its state yet.
-    package func needsCatchUp(for caller: V3Caller) -> Bool {
+    package func needsCatchUp(for caller: Caller) -> Bool {
         if caller.token.isEmpty { return false }
         if jwt != nil {
             guard let claims = Self.validClaims(of: caller), claims.credential != nil else { return false }
@@ -186,7 +186,7 @@ package final class V3Authorizer {
     /// Calls `completion` once this member has applied everything that was acknowledged to the caller, or has failed to catch up.
     ///
     /// - Parameter reject: Called instead if this member is out of service, so that its stale state denies nothing for good.
-    package func catchUp(for caller: V3Caller, else reject: @escaping (V3Error) -> Void, then completion: @escaping () -> Void) {
+    package func catchUp(for caller: Caller, else reject: @escaping (V3Error) -> Void, then completion: @escaping () -> Void) {
         caller.catchUp(backend) { $0 == .servedByOthers ? reject(V3Error(.servedByOthers)) : completion() }
     }
 
@@ -194,7 +194,7 @@ package final class V3Authorizer {
 
     /// - Parameter revision: The auth revision at which the password was verified.
     package func makeToken(
-        for user: AuthName, revision: UInt64, _ caller: V3Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
+        for user: AuthName, revision: UInt64, _ caller: Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
     ) {
         caller.account?.identify(as: user)
         if let jwt {

@@ -156,7 +156,7 @@ extension V3Error {
     package static let timedOut = V3Error(.unavailable, "etcdserver: request timed out")
 
     /// A Go client retries on another member only if the code is that of its own etcd version. Other clients retry Unavailable.
-    package static func notForLearners(_ caller: V3Caller) -> V3Error {
+    package static func notForLearners(_ caller: Caller) -> V3Error {
         V3Error(caller.expects36Errors ? .failedPrecondition : .unavailable, "etcdserver: rpc not supported for learner")
     }
 

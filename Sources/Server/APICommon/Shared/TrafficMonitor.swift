@@ -66,7 +66,7 @@ package final class TrafficMonitor: Sendable {
     }
 
     /// A transaction counts once for each of its prefixes: as a write if either branch writes there.
-    package func count(_ operation: @autoclosure () -> Operation, by caller: V3Caller) {
+    package func count(_ operation: @autoclosure () -> Operation, by caller: Caller) {
         if isSampling { count(Self.accesses(of: operation()), in: .v3, caller.identity?.user, caller.address) }
     }
 

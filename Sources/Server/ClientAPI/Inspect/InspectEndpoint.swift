@@ -54,7 +54,7 @@ final class InspectEndpoint {
 
     /// Calls `body` with the caller's name, which is nil for a guest or while the API's authentication is off; or responds.
     private func authenticate(
-        _ request: HTTPRequest, _ caller: V3Caller, in space: KeySpace, on exchange: HTTPExchange,
+        _ request: HTTPRequest, _ caller: Caller, in space: KeySpace, on exchange: HTTPExchange,
         _ body: @escaping (AuthName?) -> Void
     ) {
         guard space == .v2, replica.isV2AuthEnabled else {
@@ -79,7 +79,7 @@ final class InspectEndpoint {
         }
     }
 
-    private func run(_ query: InspectQuery, _ caller: V3Caller, _ permit: FairSemaphore.Permit, on exchange: HTTPExchange) {
+    private func run(_ query: InspectQuery, _ caller: Caller, _ permit: FairSemaphore.Permit, on exchange: HTTPExchange) {
         guard exchange.isOpen else { return }
         // A box, because the handler must be released on the event loop and the thread may hold the last reference.
         let handler = NIOLoopBoundBox<((Result<ByteBuffer, Inspect.Failure>) -> Void)?>(nil, eventLoop: context.loop)

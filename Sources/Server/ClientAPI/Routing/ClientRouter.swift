@@ -168,7 +168,7 @@ package final class ClientRouter: HTTPResponder {
     }
 
     private func serve(
-        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: Caller?,
         on exchange: HTTPExchange
     ) {
         if replica?.isQuarantined == true, !QuarantinePolicy.allows(route) {

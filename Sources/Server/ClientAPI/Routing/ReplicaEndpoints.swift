@@ -41,9 +41,9 @@ final class ReplicaEndpoints {
     }
 
     /// Runs `body` if the sender of `request` passes `rule`, and responds with an error otherwise.
-    func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (V3Caller) -> Void) {
+    func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (Caller) -> Void) {
         let credentials = request.bytes(of: .authorization) ?? []
-        let caller = V3Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
+        let caller = Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
         caller.follow(exchange)
         gate.admit(caller, rule) { [keys] rejection in
             guard exchange.isOpen else { return }
@@ -64,7 +64,7 @@ final class ReplicaEndpoints {
     ///   - path: The full request path, percent-decoded.
     ///   - caller: Nil if the rule required no credentials.
     func serve(
-        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: V3Caller?,
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, by caller: Caller?,
         on exchange: HTTPExchange
     ) {
         let user = (caller?.v2Identity ?? caller?.identity)?.user

@@ -5,12 +5,12 @@ import NIOCore
 final class BufferedRequestStream: RequestStream {
     private let open: () -> any RequestStream
     private let responseStream: any ResponseStream
-    private let caller: V3Caller
+    private let caller: Caller
     private var handler: (any RequestStream)?
     private var messages: [ByteBuffer] = []
     private var isInputEnded = false
 
-    init(_ caller: V3Caller, _ responseStream: any ResponseStream, _ open: @escaping () -> any RequestStream) {
+    init(_ caller: Caller, _ responseStream: any ResponseStream, _ open: @escaping () -> any RequestStream) {
         self.caller = caller
         self.responseStream = responseStream
         self.open = open
@@ -38,7 +38,7 @@ final class BufferedRequestStream: RequestStream {
 
 extension ResponseStream {
     /// Pauses the requests after one that has to wait. Returns nil, and ends the call, if that is beyond the caller's share.
-    func holdBack(_ message: ByteBuffer, of caller: V3Caller) -> ByteBuffer? {
+    func holdBack(_ message: ByteBuffer, of caller: Caller) -> ByteBuffer? {
         guard caller.keep(message.readableBytes) else {
             abort(.tooManyRequests, caller)
             return nil
@@ -49,14 +49,14 @@ extension ResponseStream {
     }
 
     /// Undoes `holdBack`.
-    func resume(_ message: ByteBuffer, of caller: V3Caller) -> ByteBuffer {
+    func resume(_ message: ByteBuffer, of caller: Caller) -> ByteBuffer {
         caller.drop(message.readableBytes)
         resumeRequests()
         return message
     }
 
     /// Cancels the call's work, and ends it.
-    func abort(_ error: V3Error?, _ caller: V3Caller) {
+    func abort(_ error: V3Error?, _ caller: Caller) {
         if let error { caller.recordEnd(error) }
         caller.cancel()
         finish(error)

@@ -20,7 +20,7 @@ final class LeaseAuthorizer {
     init(_ replica: any ReplicaBackend) { self.replica = replica }
 
     /// Reports nil if the admitted caller has `permission` on every key of `leases`. A permission on all keys needs no lookup.
-    func check(_ caller: V3Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void)
+    func check(_ caller: Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void)
     {
         let user = caller.identity?.user
         if leases.isEmpty || replica.v3AuthStore.allows(user, permission, KeyRange([0], .open)) { return then(nil) }

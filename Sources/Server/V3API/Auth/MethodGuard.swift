@@ -28,7 +28,7 @@ struct MethodGuard {
     }
 
     /// Calls `then` once, unless the call has been cancelled by then.
-    func admit(_ caller: V3Caller, then: @escaping (V3Error?) -> Void) {
+    func admit(_ caller: Caller, then: @escaping (V3Error?) -> Void) {
         if let error = context.missingLeaderError(for: caller) { return then(error) }
         context.gate.admit(caller, rule) { rejection in
             if caller.isCancelled { return }
@@ -47,12 +47,12 @@ private final class AuthorizingRequestStream: RequestStream {
     private enum State { case new, started, rejected }
 
     private let method: MethodGuard
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private let handler: BufferedRequestStream
     private var state = State.new
 
-    init(_ method: MethodGuard, _ caller: V3Caller, _ responseStream: any ResponseStream, open: @escaping () -> any RequestStream)
+    init(_ method: MethodGuard, _ caller: Caller, _ responseStream: any ResponseStream, open: @escaping () -> any RequestStream)
     {
         self.method = method
         self.caller = caller

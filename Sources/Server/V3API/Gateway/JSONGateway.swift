@@ -48,7 +48,7 @@ package final class JSONGateway {
         }
     }
 
-    private func follow(_ exchange: HTTPExchange, as caller: V3Caller) {
+    private func follow(_ exchange: HTTPExchange, as caller: Caller) {
         caller.follow(exchange)
         caller.responseCopies = Self.responseCopies
         if !caller.token.isEmpty {
@@ -56,7 +56,7 @@ package final class JSONGateway {
         }
     }
 
-    private func admit(_ caller: V3Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
+    private func admit(_ caller: Caller, on exchange: HTTPExchange, _ start: @escaping () -> Void) {
         guard let calls = services.context.shared.jsonCalls else { return start() }
         let wait = caller.waitForTurn(at: calls, on: exchange.eventLoop) { permit in
             caller.slot = permit
@@ -74,7 +74,7 @@ package final class JSONGateway {
     private static let waitingMethods: Set<String> = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
 
     private func call(
-        _ method: V3Method, _ serve: @escaping V3Method.Serve, _ body: ByteBuffer, _ caller: V3Caller, on exchange: HTTPExchange
+        _ method: V3Method, _ serve: @escaping V3Method.Serve, _ body: ByteBuffer, _ caller: Caller, on exchange: HTTPExchange
     ) {
         // A client that has disconnected looks like one that has only half-closed. The latter gets its response if that takes
         // bounded time. Otherwise the call is cancelled, so that a disconnected client cannot acquire a lock later.
@@ -106,7 +106,7 @@ package final class JSONGateway {
     }
 
     private func stream(
-        _ method: V3Method, _ open: @escaping V3Method.Open, _ body: ByteBuffer, _ caller: V3Caller, on exchange: HTTPExchange
+        _ method: V3Method, _ open: @escaping V3Method.Open, _ body: ByteBuffer, _ caller: Caller, on exchange: HTTPExchange
     ) {
         // The connection does this itself once the response has started, but an election may never have anything to report.
         exchange.onInputClosed { exchange.abort() }
@@ -139,7 +139,7 @@ package final class JSONGateway {
     }
 
     /// Converting a megabyte takes as long as many requests, so a large response is converted on another thread.
-    private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, to caller: V3Caller, on exchange: HTTPExchange) {
+    private func respond(_ response: ByteBuffer, _ json: JSONTranscoder, to caller: Caller, on exchange: HTTPExchange) {
         let count = response.readableBytes
         if count <= Self.maxOnLoopBytes { return exchange.respond(.ok, .json, body: json.encodeResponse(response)) }
         guard exchange.isOpen else { return }
@@ -170,8 +170,8 @@ package final class JSONGateway {
     /// The message, its decoded form, and two copies of its base64.
     private static let responseCopies = 5
 
-    package static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> V3Caller {
-        let caller = V3Caller(
+    package static func caller(_ request: HTTPRequest, token: [UInt8]? = nil) -> Caller {
+        let caller = Caller(
             address: request.remoteAddress, commonName: isCertificateTrusted(request) ? request.commonName : [],
             token: token ?? request.bytes(of: .token) ?? request.bytes(of: .authorization) ?? [],
             requiresLeader: request.bytes(of: .hasLeader).map { $0 == Array("true".utf8) } ?? false)
@@ -186,7 +186,7 @@ package final class JSONGateway {
     }
 
     private func upgradeToWebSocket(
-        _ method: V3Method, _ open: @escaping V3Method.Open, _ socket: WebSocketUpgrade, _ caller: V3Caller,
+        _ method: V3Method, _ open: @escaping V3Method.Open, _ socket: WebSocketUpgrade, _ caller: Caller,
         on exchange: HTTPExchange
     ) {
         let context = services.context

@@ -12,7 +12,7 @@ struct JSONRequestDecoder {
 
     let context: ServiceContext
     let json: JSONTranscoder
-    let caller: V3Caller
+    let caller: Caller
     let exchange: HTTPExchange
     /// If false, only the first object is used, as in etcd's gateway.
     let isStream: Bool

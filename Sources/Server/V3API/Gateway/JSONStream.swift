@@ -11,7 +11,7 @@ final class JSONStream: ResponseStream {
     var input: JSONStreamInput?
 
     private let exchange: HTTPExchange
-    private let caller: V3Caller
+    private let caller: Caller
     private let json: JSONTranscoder
     /// Nil if the responses are lines of an HTTP response.
     private let socket: WebSocketSession?
@@ -29,7 +29,7 @@ final class JSONStream: ResponseStream {
     /// The memory budget sees responses only once they are flushed, so no more than this is batched.
     private static let maxUnflushedBytes = 16 << 10
 
-    init(_ exchange: HTTPExchange, _ caller: V3Caller, _ json: JSONTranscoder, socket: WebSocketSession? = nil) {
+    init(_ exchange: HTTPExchange, _ caller: Caller, _ json: JSONTranscoder, socket: WebSocketSession? = nil) {
         self.exchange = exchange
         self.caller = caller
         self.json = json

@@ -21,16 +21,16 @@ final class AuthService {
 
     // MARK: Enabling and disabling
 
-    func enable(_ request: Etcdserverpb_AuthEnableRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func enable(_ request: Etcdserverpb_AuthEnableRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         change(.enable, caller, completion)
     }
 
-    func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         change(.disable, caller, completion)
     }
 
     /// Open to all, as in etcd 3.7: a client that signs its own JWTs needs the auth revision before it has a valid token.
-    func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         caller.catchUp(context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }
             let access = authorizer.backend.v3AuthStore
@@ -42,7 +42,7 @@ final class AuthService {
 
     // MARK: Tokens
 
-    func authenticate(_ request: Etcdserverpb_AuthenticateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func authenticate(_ request: Etcdserverpb_AuthenticateRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
         // Catch up first, so that a user added through another member is known here.
         caller.catchUp(context.replica) { [self] reason in
@@ -52,7 +52,7 @@ final class AuthService {
     }
 
     private func logIn(
-        _ user: AuthName, _ password: [UInt8], _ caller: V3Caller, attempts: Int, _ completion: @escaping UnaryCompletion
+        _ user: AuthName, _ password: [UInt8], _ caller: Caller, attempts: Int, _ completion: @escaping UnaryCompletion
     ) {
         guard !caller.isCancelled else { return }
         guard authorizer.backend.isV3AuthEnabled else { return logInAsV2Root(user, password, caller, completion) }
@@ -79,7 +79,7 @@ final class AuthService {
 
     /// Lets the v2 root administer the cluster with a v3 client while v3 authentication is off. Such clients send only tokens, so
     /// the token is the Basic credentials themselves: every member can verify it, and it is valid until the password changes.
-    private func logInAsV2Root(_ user: AuthName, _ password: [UInt8], _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    private func logInAsV2Root(_ user: AuthName, _ password: [UInt8], _ caller: Caller, _ completion: @escaping UnaryCompletion)
     {
         guard context.replica.isV2AuthEnabled else { return completion(.failure(.authenticationOff)) }
         context.gate.authenticator.passwords.check(password, of: user, for: caller) { [context] verdict in
@@ -94,7 +94,7 @@ final class AuthService {
 
     // MARK: Users
 
-    func addUser(_ request: Etcdserverpb_AuthUserAddRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func addUser(_ request: Etcdserverpb_AuthUserAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let name = AuthName(request.name.utf8)
         if name.isEmpty { return completion(.failure(.userEmpty)) }
         if request.options.noPassword { return change(.addUser(name, password: nil), caller, completion) }
@@ -102,7 +102,7 @@ final class AuthService {
     }
 
     func changePassword(
-        _ request: Etcdserverpb_AuthUserChangePasswordRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+        _ request: Etcdserverpb_AuthUserChangePasswordRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
     ) throws(V3Error) {
         let name = AuthName(request.name.utf8)
         guard request.password.isEmpty, !request.hashedPassword.isEmpty else {
@@ -125,7 +125,7 @@ final class AuthService {
 
     /// Hashes a new password and proposes the change. Only callers that may change users get this far.
     private func hash(
-        _ password: String, _ caller: V3Caller, _ completion: @escaping UnaryCompletion,
+        _ password: String, _ caller: Caller, _ completion: @escaping UnaryCompletion,
         _ command: @escaping (AuthName) -> V3AuthCommand
     ) {
         // An empty hash matches no password.
@@ -140,12 +140,12 @@ final class AuthService {
         }
     }
 
-    func deleteUser(_ request: Etcdserverpb_AuthUserDeleteRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func deleteUser(_ request: Etcdserverpb_AuthUserDeleteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         change(.deleteUser(AuthName(request.name.utf8)), caller, completion)
     }
 
     /// Any user may read their own account.
-    func getUser(_ request: Etcdserverpb_AuthUserGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    func getUser(_ request: Etcdserverpb_AuthUserGetRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
         throws(V3Error)
     {
         let name = AuthName(request.name.utf8)
@@ -158,35 +158,35 @@ final class AuthService {
         completion(.success(response.encoded(context.header)))
     }
 
-    func listUsers(_ request: Etcdserverpb_AuthUserListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func listUsers(_ request: Etcdserverpb_AuthUserListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         var response = Etcdserverpb_AuthUserListResponse()
         response.users = authorizer.backend.v3AuthStore.users.map(\.name.text)
         completion(.success(response.encoded(context.header)))
     }
 
-    func grantRole(_ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    func grantRole(_ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
     {
         change(.grantRole(AuthName(request.role.utf8), to: AuthName(request.user.utf8)), caller, completion)
     }
 
     func revokeRole(
-        _ request: Etcdserverpb_AuthUserRevokeRoleRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+        _ request: Etcdserverpb_AuthUserRevokeRoleRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
     ) {
         change(.revokeRole(AuthName(request.role.utf8), from: AuthName(request.name.utf8)), caller, completion)
     }
 
     // MARK: Roles
 
-    func addRole(_ request: Etcdserverpb_AuthRoleAddRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func addRole(_ request: Etcdserverpb_AuthRoleAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         change(.addRole(AuthName(request.name.utf8)), caller, completion)
     }
 
-    func deleteRole(_ request: Etcdserverpb_AuthRoleDeleteRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func deleteRole(_ request: Etcdserverpb_AuthRoleDeleteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         change(.deleteRole(AuthName(request.role.utf8)), caller, completion)
     }
 
     /// Any user may read their own roles.
-    func getRole(_ request: Etcdserverpb_AuthRoleGetRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    func getRole(_ request: Etcdserverpb_AuthRoleGetRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
         throws(V3Error)
     {
         let name = AuthName(request.role.utf8)
@@ -209,14 +209,14 @@ final class AuthService {
         completion(.success(response.encoded(context.header)))
     }
 
-    func listRoles(_ request: Etcdserverpb_AuthRoleListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func listRoles(_ request: Etcdserverpb_AuthRoleListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         var response = Etcdserverpb_AuthRoleListResponse()
         response.roles = authorizer.backend.v3AuthStore.roles.map(\.name.text)
         completion(.success(response.encoded(context.header)))
     }
 
     func grantRange(
-        _ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+        _ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
     ) {
         guard request.hasPerm, let kind = UInt8(exactly: request.perm.permType.rawValue).flatMap(RangePermission.Kind.init) else {
             return completion(.failure(.permissionNotGiven))
@@ -226,7 +226,7 @@ final class AuthService {
     }
 
     func revokeRange(
-        _ request: Etcdserverpb_AuthRoleRevokePermissionRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion
+        _ request: Etcdserverpb_AuthRoleRevokePermissionRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
     ) {
         let range = KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))
         change(.revokeRange(range, from: AuthName(request.role.utf8)), caller, completion)
@@ -234,7 +234,7 @@ final class AuthService {
 
     // MARK: Responses
 
-    private func change(_ command: V3AuthCommand, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func change(_ command: V3AuthCommand, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         authorizer.backend.changeV3Auth(command, client: caller.client) { [context] result in
             switch result {
             case .done: completion(.success(ByteBuffer(header: context.header)))

@@ -10,7 +10,7 @@ final class ClusterService {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    func list(_ request: Etcdserverpb_MemberListRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func list(_ request: Etcdserverpb_MemberListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         guard request.linearizable else { return completion(.success(memberListResponse())) }
         let token = context.kv.waitForReadIndex { [self] reason in
             completion(reason.map { .failure(V3Error($0)) } ?? .success(memberListResponse()))
@@ -18,7 +18,7 @@ final class ClusterService {
         context.withdraw(token, onCancelOf: caller)
     }
 
-    func add(_ request: Etcdserverpb_MemberAddRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    func add(_ request: Etcdserverpb_MemberAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
         throws(V3Error)
     {
         let urls = try Self.validatePeerURLs(request.peerUrls)
@@ -33,11 +33,11 @@ final class ClusterService {
         }
     }
 
-    func remove(_ request: Etcdserverpb_MemberRemoveRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func remove(_ request: Etcdserverpb_MemberRemoveRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         change(.remove(request.id), request.id, completion)
     }
 
-    func update(_ request: Etcdserverpb_MemberUpdateRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    func update(_ request: Etcdserverpb_MemberUpdateRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
         throws(V3Error)
     {
         let urls: [String]
@@ -47,7 +47,7 @@ final class ClusterService {
         change(.update(request.id, peerURLs: urls), request.id, completion)
     }
 
-    func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let completion: UnaryCompletion = { [context] result in
             switch result {
             case .success: context.metrics.counts.promotions += 1

@@ -25,7 +25,7 @@ final class Concurrency {
         return request
     }
 
-    func read(_ request: RangeRequest, _ caller: V3Caller, _ body: @escaping Completion<(KeyValue?, revision: Int64)>) {
+    func read(_ request: RangeRequest, _ caller: Caller, _ body: @escaping Completion<(KeyValue?, revision: Int64)>) {
         whenAllowed(.range(request), caller, else: body) { [context] in
             context.traffic.count(.range(request), by: caller)
             context.read(.range(request), isSerializable: false, caller) { result in
@@ -40,7 +40,7 @@ final class Concurrency {
 
     /// Runs `proceed` if the caller has the permissions, now or once this member has caught up.
     private func whenAllowed<Value>(
-        _ operation: Operation, _ caller: V3Caller, else reject: @escaping Completion<Value>, _ proceed: @escaping () -> Void
+        _ operation: Operation, _ caller: Caller, else reject: @escaping Completion<Value>, _ proceed: @escaping () -> Void
     ) {
         let isAllowed = { [context] in context.authorizer.mayStillRead(caller, operation) }
         if isAllowed() { return proceed() }
@@ -52,7 +52,7 @@ final class Concurrency {
     }
 
     /// - Parameter isCleanup: Whether the transaction undoes one of the same call, which may have been cancelled.
-    func change(_ txn: Txn, _ caller: V3Caller, isCleanup: Bool = false, _ body: @escaping Completion<TxnOutcome>) {
+    func change(_ txn: Txn, _ caller: Caller, isCleanup: Bool = false, _ body: @escaping Completion<TxnOutcome>) {
         if isCleanup { return propose(txn, caller, holding: nil, body) }
         // The transaction repeats the key and the value.
         context.lockWrites.enter(caller, on: context.loop, bytes: 1024 + 4 * caller.trace.requestBytes) { [self] place in
@@ -61,7 +61,7 @@ final class Concurrency {
         }
     }
 
-    private func propose(_ txn: Txn, _ caller: V3Caller, holding place: AnyObject?, _ body: @escaping Completion<TxnOutcome>) {
+    private func propose(_ txn: Txn, _ caller: Caller, holding place: AnyObject?, _ body: @escaping Completion<TxnOutcome>) {
         var bytes: Int?
         for case .put(let put) in txn.success + txn.failure { bytes = (bytes ?? 0) + put.key.count + put.value.count }
         do throws(V3Error) {
@@ -86,7 +86,7 @@ final class Concurrency {
 
     /// Passes the given lease to `body`, or grants a new one if `id` is 0.
     func resolveLease<Value>(
-        _ id: Int64, _ caller: V3Caller, else reject: @escaping Completion<Value>, _ body: @escaping (Int64) -> Void
+        _ id: Int64, _ caller: Caller, else reject: @escaping Completion<Value>, _ body: @escaping (Int64) -> Void
     ) {
         if id != 0 { return body(id) }
         context.grant(0, seconds: Self.leaseSeconds, caller) { result in
@@ -104,7 +104,7 @@ final class Concurrency {
     ///   - withdrawsAfterError: Whether the key is deleted if the wait for its turn fails.
     func acquire(
         _ name: [UInt8], value: [UInt8] = [], lease: Int64, otherwise lost: V3Error, withdrawsAfterError: Bool = false,
-        _ caller: V3Caller, _ body: @escaping Completion<(Claim, Int64)>
+        _ caller: Caller, _ body: @escaping Completion<(Claim, Int64)>
     ) {
         guard caller.keepRequest() else { return body(.failure(.tooManyRequests)) }
         resolveLease(lease, caller, else: body) { [self] lease in
@@ -138,7 +138,7 @@ final class Concurrency {
     ///
     /// Unlike in etcd, a repeated call writes the key again. It keeps its position, and the earlier call can no longer withdraw it.
     /// That is unnecessary if this member has granted the earlier call.
-    func claim(_ name: [UInt8], value: [UInt8], lease: Int64, _ caller: V3Caller, _ body: @escaping Completion<Claim>) {
+    func claim(_ name: [UInt8], value: [UInt8], lease: Int64, _ caller: Caller, _ body: @escaping Completion<Claim>) {
         let key = Self.key(name, lease: lease)
         var put = PutRequest(key: key, value: value)
         put.lease = lease
@@ -167,7 +167,7 @@ final class Concurrency {
 
     /// Calls `body` once no key under `prefix` is left that was created at or before `revision`.
     func waitForEarlier(
-        below prefix: [UInt8], createdUpTo revision: Int64, _ caller: V3Caller, _ body: @escaping (V3Error?) -> Void
+        below prefix: [UInt8], createdUpTo revision: Int64, _ caller: Caller, _ body: @escaping (V3Error?) -> Void
     ) {
         if revision <= 0 { return body(nil) }
         read(Self.range(below: prefix, order: .descending, createdUpTo: revision), caller) { [self] result in
@@ -190,7 +190,7 @@ final class Concurrency {
     /// Reports the claim and the current revision if the key still exists as it was created. While a call waits, its lease may
     /// expire, and another call may create the key again at the end of the queue.
     func confirmOwnership(
-        of claim: Claim, otherwise lost: V3Error, _ caller: V3Caller, _ body: @escaping Completion<(Claim, Int64)>
+        of claim: Claim, otherwise lost: V3Error, _ caller: Caller, _ body: @escaping Completion<(Claim, Int64)>
     ) {
         read(RangeRequest(KeyRange(claim.key)), caller) { [context] result in
             if case .success((let found?, _)) = result, found.created == claim.created, claim.isWritten, !caller.isCancelled {
@@ -203,7 +203,7 @@ final class Concurrency {
         }
     }
 
-    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: V3Caller, _ body: @escaping Completion<Int64>) {
+    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: Caller, _ body: @escaping Completion<Int64>) {
         let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
         change(Self.deletion(key, if: compares), caller) { result in
             body(result.map { $0.revision })
@@ -215,7 +215,7 @@ final class Concurrency {
     ///
     /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or the
     /// leadership, and the client of the earlier call may rely on that.
-    func withdraw(_ claim: Claim, _ caller: V3Caller) {
+    func withdraw(_ claim: Claim, _ caller: Caller) {
         guard claim.isWritten else { return }
         let deletion = Self.deletion(claim.key, if: [Compare(KeyRange(claim.key), .equal, .modified(claim.revision))])
         let isOldest = Compare(KeyRange(claim.prefix, .end(ofPrefix: claim.prefix)), .greater, .created(claim.created - 1))
@@ -273,13 +273,13 @@ final class KeyWatch: MVCCWatchSink {
 
     private let context: ServiceContext
     private let range: KeyRange
-    private let caller: V3Caller
+    private let caller: Caller
     private var handler: ((Update) -> Bool)?
     private var stream: WatchStreamToken?
 
     /// - Parameter handler: Returns true to keep watching.
     static func start(
-        _ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool
+        _ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: Caller, _ handler: @escaping (Update) -> Bool
     ) {
         guard caller.keep(range.excessBytes) else {
             _ = handler(.ended(.tooManyRequests))
@@ -294,7 +294,7 @@ final class KeyWatch: MVCCWatchSink {
         context.kv.add(request, to: stream)
     }
 
-    private init(_ context: ServiceContext, _ range: KeyRange, _ caller: V3Caller, _ handler: @escaping (Update) -> Bool) {
+    private init(_ context: ServiceContext, _ range: KeyRange, _ caller: Caller, _ handler: @escaping (Update) -> Bool) {
         self.context = context
         self.range = range
         self.caller = caller

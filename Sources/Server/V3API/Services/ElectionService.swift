@@ -20,7 +20,7 @@ final class ElectionService {
         concurrency = Concurrency(context)
     }
 
-    func campaign(_ request: V3electionpb_CampaignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func campaign(_ request: V3electionpb_CampaignRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let name = Array(request.name)
         concurrency.acquire(name, value: Array(request.value), lease: request.lease, otherwise: Self.notLeader, caller) {
             [context] result in
@@ -37,7 +37,7 @@ final class ElectionService {
         }
     }
 
-    func proclaim(_ request: V3electionpb_ProclaimRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func proclaim(_ request: V3electionpb_ProclaimRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         guard request.hasLeader else { return completion(.failure(Self.leaderMissing)) }
         let leader = request.leader
         if leader.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
@@ -53,7 +53,7 @@ final class ElectionService {
         }
     }
 
-    func resign(_ request: V3electionpb_ResignRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func resign(_ request: V3electionpb_ResignRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         guard request.hasLeader else { return completion(.failure(Self.leaderMissing)) }
         if request.leader.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
         concurrency.delete(Array(request.leader.key), createdAt: request.leader.rev, caller) { [context] result in
@@ -61,7 +61,7 @@ final class ElectionService {
         }
     }
 
-    func leader(_ request: V3electionpb_LeaderRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func leader(_ request: V3electionpb_LeaderRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         concurrency.read(Concurrency.range(below: Concurrency.prefix(Array(request.name)), order: .ascending), caller) {
             [context] result in
             switch result {
@@ -77,14 +77,14 @@ final class ElectionService {
 final class ObserveCall: RequestStream {
     private let context: ServiceContext
     private let concurrency: Concurrency
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private var prefix: [UInt8]?
     private let admission: EventAdmission
     /// Whether a value could not be sent. The call then keeps and watches nothing, and reads the latest value when it can send.
     private var isBehind = false
 
-    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+    init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
         self.context = context
         concurrency = Concurrency(context)
         self.caller = caller

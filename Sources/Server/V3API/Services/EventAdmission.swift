@@ -4,7 +4,7 @@ import NIOCore
 
 /// Admits the messages of a stream that can produce them again later. It delivers or ends, and is never stale for long.
 final class EventAdmission {
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private let loop: any EventLoop
     private var timer: Scheduled<Void>?
@@ -14,7 +14,7 @@ final class EventAdmission {
     /// Several times what it takes to end the stalled calls that are in the way.
     private static let maxWait = TimeAmount.seconds(20)
 
-    init(_ caller: V3Caller, _ responseStream: any ResponseStream, loop: any EventLoop) {
+    init(_ caller: Caller, _ responseStream: any ResponseStream, loop: any EventLoop) {
         (self.caller, self.responseStream, self.loop) = (caller, responseStream, loop)
     }
 

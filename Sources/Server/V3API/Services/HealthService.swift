@@ -4,7 +4,7 @@ import NIOCore
 
 /// `grpc.health.v1.Health`. Any member that can respond reports SERVING; use `/readyz` or a read to check for a leader.
 enum HealthService {
-    static func check(_ request: Grpc_Health_V1_HealthCheckRequest, _ caller: V3Caller, _ completion: UnaryCompletion) {
+    static func check(_ request: Grpc_Health_V1_HealthCheckRequest, _ caller: Caller, _ completion: UnaryCompletion) {
         guard request.service.isEmpty else { return completion(.failure(V3Error(.notFound, "unknown service"))) }
         completion(.success(state(isKnown: true)))
     }

@@ -12,7 +12,7 @@ final class KVService {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    func range(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+    func range(_ message: ByteBuffer, _ caller: Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
         let (request, isSerializable) = try KVRequests.range(message)
         let operation = Operation.range(request)
         try context.authorizer.checkPermissions(of: caller, to: operation)
@@ -20,7 +20,7 @@ final class KVService {
         read(operation, isSerializable: isSerializable, caller, completion)
     }
 
-    func put(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+    func put(_ message: ByteBuffer, _ caller: Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
         let request = try KVRequests.put(message)
         try context.authorizer.checkPermissions(of: caller, to: .put(request))
         try checkSize(message)
@@ -29,7 +29,7 @@ final class KVService {
         change(.put(request), caller, completion)
     }
 
-    func deleteRange(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+    func deleteRange(_ message: ByteBuffer, _ caller: Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
         let request = try KVRequests.delete(message)
         try context.authorizer.checkPermissions(of: caller, to: .delete(request))
         try checkSize(message)
@@ -57,7 +57,7 @@ final class KVService {
     ///   - readsKeys: Also sums up the lengths of the keys, which is slower.
     ///   - proceed: Gets nil if the read failed or took too long.
     private func measureKeys(
-        in range: KeyRange, readsKeys: Bool, _ caller: V3Caller, then proceed: @escaping (DeletionSize?) -> Void
+        in range: KeyRange, readsKeys: Bool, _ caller: Caller, then proceed: @escaping (DeletionSize?) -> Void
     ) {
         var request = RangeRequest(range)
         request.isCountOnly = !readsKeys
@@ -99,7 +99,7 @@ final class KVService {
     /// A read has no timeout of its own once it runs.
     private static let maxCountTime = TimeAmount.seconds(30)
 
-    func txn(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func txn(_ message: ByteBuffer, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         do throws(V3Error) {
             let request = try TxnRequest(message, settings: context.settings)
             try context.authorizer.checkPermissions(of: caller, to: .txn(request.txn))
@@ -122,7 +122,7 @@ final class KVService {
         }
     }
 
-    func compact(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+    func compact(_ message: ByteBuffer, _ caller: Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
         let request = try Etcdserverpb_CompactionRequest(decoding: message)
         let revision = request.revision
         let isPhysical = request.physical
@@ -141,12 +141,12 @@ final class KVService {
         if message.readableBytes > context.settings.maxRequestBytes { throw .requestTooLarge }
     }
 
-    private func read(_ operation: Operation, isSerializable: Bool, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func read(_ operation: Operation, isSerializable: Bool, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         PagedRead(operation, context, caller, UnaryReadResponse(context, completion)).start(isSerializable: isSerializable)
     }
 
     /// The size of a write with `ignore_value` is known only when it is applied, so few at a time may be past the check of the quota.
-    private func copyValues(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func copyValues(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         caller.waitForTurn(at: context.shared.valueCopies, on: context.loop) { [self] permit in
             do throws(V3Error) { try context.checkAlarms(adds: 0) } catch { return completion(.failure(error)) }
             // The write outlives a client that gives up.
@@ -154,11 +154,11 @@ final class KVService {
         }
     }
 
-    private func change(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    private func change(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         context.withdraw(propose(operation, caller, completion), onCancelOf: caller)
     }
 
-    private func propose(_ operation: Operation, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) -> RequestToken {
+    private func propose(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) -> RequestToken {
         context.noteRequest(operation, isReadOnly: false, by: caller)
         return context.kv.propose(.operation(operation), client: caller.client) { [context] result in
             if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
@@ -172,7 +172,7 @@ final class KVService {
 
 extension ServiceContext {
     /// Notes an admitted request for `etclitectl top` and for the slow-request log.
-    func noteRequest(_ operation: Operation, isReadOnly: Bool, by caller: V3Caller) {
+    func noteRequest(_ operation: Operation, isReadOnly: Bool, by caller: Caller) {
         traffic.count(operation, by: caller)
         (caller.trace.operation, caller.trace.isReadOnly) = (operation, isReadOnly)
     }
@@ -191,7 +191,7 @@ extension ServiceContext {
     }
 
     /// Withdraws the request if the caller cancels, so that no further work starts for it.
-    package func withdraw(_ token: RequestToken, onCancelOf caller: V3Caller) {
+    package func withdraw(_ token: RequestToken, onCancelOf caller: Caller) {
         if token == .completed { return }
         caller.onCancel { [kv] in kv.withdraw(token) }
     }

@@ -20,7 +20,7 @@ final class LeaseService {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    func grant(_ message: ByteBuffer, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
+    func grant(_ message: ByteBuffer, _ caller: Caller, _ completion: @escaping UnaryCompletion) throws(V3Error) {
         let request = try Etcdserverpb_LeaseGrantRequest(decoding: message)
         let seconds = request.ttl
         let id = request.id
@@ -38,7 +38,7 @@ final class LeaseService {
         }
     }
 
-    func revoke(_ request: Etcdserverpb_LeaseRevokeRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion)
+    func revoke(_ request: Etcdserverpb_LeaseRevokeRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
         throws(V3Error)
     {
         if request.id == 0 { throw .leaseNotFound }
@@ -53,7 +53,7 @@ final class LeaseService {
         }
     }
 
-    func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         lookups.enter(caller, on: context.loop) { [self] place in
             context.leaseAuthorizer.check(caller, may: .read, leases: request.keys ? [request.id] : []) { [self] error in
                 if let error { return completion(.failure(error)) }
@@ -66,7 +66,7 @@ final class LeaseService {
         }
     }
 
-    private func makeResponse(_ time: LeaseTime?, of lease: Int64, _ caller: V3Caller) -> Result<ByteBuffer, V3Error> {
+    private func makeResponse(_ time: LeaseTime?, of lease: Int64, _ caller: Caller) -> Result<ByteBuffer, V3Error> {
         var buffer = ByteBuffer(header: context.header)
         buffer.writeField(2, lease)
         buffer.writeField(3, time?.remainingSeconds ?? -1)
@@ -78,11 +78,11 @@ final class LeaseService {
         return .success(buffer)
     }
 
-    func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func leases(_ request: Etcdserverpb_LeaseLeasesRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         lookups.enter(caller, on: context.loop) { [self] in list(caller, holding: $0, completion) }
     }
 
-    private func list(_ caller: V3Caller, holding place: AnyObject, _ completion: @escaping UnaryCompletion) {
+    private func list(_ caller: Caller, holding place: AnyObject, _ completion: @escaping UnaryCompletion) {
         // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
         let token = context.kv.waitForReadIndex { [self] failure in
             if let failure { return completion(.failure(V3Error(failure))) }
@@ -122,7 +122,7 @@ extension ServiceContext {
 
     /// Waits for a place in `leaseChanges`, and then checks the caller's permission to renew or revoke the leases.
     fileprivate func admitChange(
-        checking leases: ArraySlice<Int64>, by caller: V3Caller, _ body: @escaping (V3Error?, AnyObject) -> Void
+        checking leases: ArraySlice<Int64>, by caller: Caller, _ body: @escaping (V3Error?, AnyObject) -> Void
     ) {
         leaseChanges.enter(caller, on: loop) { [self] place in
             leaseAuthorizer.check(caller, may: .write, leases: leases) { body($0, place) }
@@ -131,7 +131,7 @@ extension ServiceContext {
 
     /// - Parameter id: 0 picks an unused random ID.
     /// - Parameter completion: Receives the lease ID.
-    func grant(_ id: Int64, seconds: Int64, _ caller: V3Caller, _ completion: @escaping (MVCCResult<Int64>) -> Void) {
+    func grant(_ id: Int64, seconds: Int64, _ caller: Caller, _ completion: @escaping (MVCCResult<Int64>) -> Void) {
         let chosen = id == 0 ? Int64.random(in: 1...Int64.max) : id
         let token = kv.propose(.grant(lease: chosen, seconds: seconds), client: caller.client) { [self] result in
             switch result {
@@ -155,7 +155,7 @@ final class KeepAliveCall: RequestStream {
     }
 
     private let context: ServiceContext
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private var pending: Deque<PendingRenewal> = []
     /// The sequence number of the first element of `pending`.
@@ -170,7 +170,7 @@ final class KeepAliveCall: RequestStream {
     /// The approximate memory per request in flight, here and in the replica.
     private static let bytesPerRequest = 256
 
-    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+    init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
         self.context = context
         self.caller = caller
         self.responseStream = responseStream

@@ -13,7 +13,7 @@ final class LockService {
         concurrency = Concurrency(context)
     }
 
-    func lock(_ request: V3lockpb_LockRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func lock(_ request: V3lockpb_LockRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let expired = V3Error(.unknown, "mutex: session is expired")
         concurrency.acquire(Array(request.name), lease: request.lease, otherwise: expired, withdrawsAfterError: true, caller) {
             [context] result in
@@ -26,7 +26,7 @@ final class LockService {
         }
     }
 
-    func unlock(_ request: V3lockpb_UnlockRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func unlock(_ request: V3lockpb_UnlockRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         if request.key.isEmpty { return completion(.failure(V3Error.keyEmpty.withoutCode)) }
         concurrency.delete(Array(request.key), caller) { [context] result in
             completion(result.map { ByteBuffer(header: context.header($0)) })

@@ -9,7 +9,7 @@ final class MaintenanceService {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    func status(_ request: Etcdserverpb_StatusRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func status(_ request: Etcdserverpb_StatusRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let status = context.replica.status
         let bytes = context.cluster.storeBytes
         var message = Etcdserverpb_StatusResponse()
@@ -32,7 +32,7 @@ final class MaintenanceService {
         completion(.success(message.encoded(context.header)))
     }
 
-    func alarm(_ request: Etcdserverpb_AlarmRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func alarm(_ request: Etcdserverpb_AlarmRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         // The method's rule covers the list of alarms. A change needs root.
         let method = MethodGuard(context: context, rule: request.action == .get ? .anyone : .root(.linearizable))
         method.admit(caller) { [context] error in
@@ -72,7 +72,7 @@ final class MaintenanceService {
     }
 
     /// Free space is reclaimed automatically. This call does it now, and erases the remains of deleted values.
-    func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         caller.waitForTurn(at: context.shared.defragmentations, on: context.loop) { [context] permit in
             context.cluster.reclaimSpace(awaitsCompaction: false) { reason in
                 // The work outlives a client that gives up.
@@ -83,11 +83,11 @@ final class MaintenanceService {
         }
     }
 
-    func hash(_ request: Etcdserverpb_HashRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func hash(_ request: Etcdserverpb_HashRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         hash(revision: 0, caller, completion) { found, buffer in buffer.writeField(2, UInt64(found.hash)) }
     }
 
-    func hashKV(_ request: Etcdserverpb_HashKVRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func hashKV(_ request: Etcdserverpb_HashKVRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         hash(revision: max(0, request.revision), caller, completion) { found, buffer in
             buffer.writeField(2, UInt64(found.hash))
             // etcd reports -1 until the first compaction.
@@ -97,7 +97,7 @@ final class MaintenanceService {
     }
 
     private func hash(
-        revision: Int64, _ caller: V3Caller, _ completion: @escaping UnaryCompletion,
+        revision: Int64, _ caller: Caller, _ completion: @escaping UnaryCompletion,
         _ write: @escaping (MVCCHash, inout ByteBuffer) -> Void
     ) {
         caller.waitForTurn(at: context.shared.hashes, on: context.loop) { [context] permit in
@@ -114,7 +114,7 @@ final class MaintenanceService {
         }
     }
 
-    func moveLeader(_ request: Etcdserverpb_MoveLeaderRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func moveLeader(_ request: Etcdserverpb_MoveLeaderRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         guard context.replica.status.isLeader else { return completion(.failure(.notLeader)) }
         guard context.replica.members.contains(where: { $0.id == request.targetID && !$0.isLearner }) else {
             return completion(.failure(.badTransferee))
@@ -130,7 +130,7 @@ final class MaintenanceService {
     }
 
     /// The files are not in etcd's format, so there is no release to downgrade to.
-    func downgrade(_ request: Etcdserverpb_DowngradeRequest, _ caller: V3Caller, _ completion: @escaping UnaryCompletion) {
+    func downgrade(_ request: Etcdserverpb_DowngradeRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         completion(.failure(request.action == .cancel ? .noDowngrade : .downgradeTargetInvalid))
     }
 }

@@ -22,7 +22,7 @@ protocol PageConsumer: AnyObject {
 final class PagedRead {
     let cursor: ReadCursor
     private let context: ServiceContext
-    private let caller: V3Caller
+    private let caller: Caller
     private let consumer: any PageConsumer
     /// The memory for the pages so far, and for those up to the end of the last whole range.
     private var size = (bytes: 0, ofEndedRanges: 0)
@@ -32,7 +32,7 @@ final class PagedRead {
     /// Whether a stream has sent keys, and so cannot start again.
     private var hasSent = false
 
-    init(_ operation: Operation, _ context: ServiceContext, _ caller: V3Caller, _ consumer: any PageConsumer) {
+    init(_ operation: Operation, _ context: ServiceContext, _ caller: Caller, _ consumer: any PageConsumer) {
         (cursor, self.context, self.caller, self.consumer) = (caller.makeCursor(operation), context, caller, consumer)
     }
 
@@ -137,7 +137,7 @@ final class UnaryReadResponse: PageConsumer {
 /// `KV.RangeStream`: sends each page as a message. A page is read only when the client has accepted the previous one.
 final class RangeStreamCall: RequestStream, PageConsumer {
     private let context: ServiceContext
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private var hasRequest = false
     private weak var read: PagedRead?
@@ -148,7 +148,7 @@ final class RangeStreamCall: RequestStream, PageConsumer {
     /// From then on, a stream that waits for its client no longer delays a compaction.
     private let pinDeadline: NIODeadline
 
-    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+    init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
         (self.context, self.caller, self.responseStream) = (context, caller, responseStream)
         pinDeadline = context.loop.now + .seconds(30)
     }

@@ -12,7 +12,7 @@ import Synchronization
 /// on the thread pool after the client has accepted the previous one.
 final class SnapshotCall: RequestStream {
     private let context: ServiceContext
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private var token: RequestToken?
     private var copy: BackupCopy?
@@ -34,7 +34,7 @@ final class SnapshotCall: RequestStream {
     static let accessRule = AccessRule.root(.local)
     private static let chunkBytes = 256 << 10
 
-    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+    init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
         self.context = context
         self.caller = caller
         self.responseStream = responseStream

@@ -18,13 +18,13 @@ final class WatchCall: RequestStream, GuardedCall {
         /// Whether it has lost its permission, and is being cancelled.
         var isRevoked = false
         /// The user that created the watch.
-        let identity: V3Caller.Identity?
+        let identity: Caller.Identity?
 
         var range: KeyRange { options.range }
     }
 
     private let context: ServiceContext
-    private let caller: V3Caller
+    private let caller: Caller
     private let responseStream: any ResponseStream
     private let admission: EventAdmission
     private var stream: WatchStreamToken?
@@ -60,7 +60,7 @@ final class WatchCall: RequestStream, GuardedCall {
     /// Further requests wait until the replica has created these watches, so that one stream cannot occupy either loop.
     private static let maxUnreported: Int64 = 64
 
-    init(_ context: ServiceContext, _ caller: V3Caller, _ responseStream: any ResponseStream) {
+    init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
         self.context = context
         self.caller = caller
         self.responseStream = responseStream

@@ -10,8 +10,8 @@ import ReplicaRuntime
 /// The completion of a unary call: an encoded response or an error.
 package typealias UnaryCompletion = (Result<ByteBuffer, V3Error>) -> Void
 
-/// The client of one v3 call: its credentials, and whether it has cancelled the call.
-package final class V3Caller {
+/// The client of one call of either API: its credentials, and whether it has cancelled the call.
+package final class Caller {
     package let address: [UInt8]
     /// The common name of the verified client certificate; empty if there is none.
     package let commonName: [UInt8]
