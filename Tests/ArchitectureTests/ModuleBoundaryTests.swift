@@ -6,10 +6,11 @@ private enum Boundaries {
     static let lowerLayers: [String: Set<String>] = [
         "Core": [],
         "Formats": ["Core"],
+        "System": ["Core", "Formats"],
         "Storage": ["Core", "Formats"],
-        "Net": ["Core", "Formats"],
-        "Server": ["Core", "Formats", "Storage", "Net"],
-        "CLI": ["Core", "Formats", "Storage", "Net", "Server"],
+        "Net": ["Core", "Formats", "System"],
+        "Server": ["Core", "Formats", "System", "Storage", "Net"],
+        "CLI": ["Core", "Formats", "System", "Storage", "Net", "Server"],
         "Testing": ["Core", "Formats", "Storage"],
     ]
 
@@ -21,7 +22,7 @@ private enum Boundaries {
 
     /// The modules of the toolchain that a module may import. A manifest cannot declare them.
     static func toolchain(for module: String) -> Set<String> {
-        let withoutSystem = SourceTree.coreModules + ["Kubernetes", "Presentation", "OperatorText", "Simulation"]
+        let withoutSystem = SourceTree.coreModules + ["Kubernetes", "Presentation", "Simulation"]
         if withoutSystem.contains(module) { return [] }
         if module == "EtcdProto" { return ["Foundation", "FoundationEssentials"] }
         // The simulator runs the workers, so their clocks and threads must come from the host.
@@ -78,7 +79,7 @@ struct ModuleBoundaryTests {
         let dependencies = try Manifest().dependencies
         #expect(dependencies["Auth"] == ["MVCC", "Algorithms"])
         #expect(dependencies["Bcrypt"] == ["CCrypt", "Crypto"])
-        #expect(dependencies["Background"] == ["CCrashReport", "Fairness", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers"])
+        #expect(dependencies["Background"] == ["CCrashReport", "Primitives", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers"])
     }
 
     @Test("Only the storage modules import SQLite")

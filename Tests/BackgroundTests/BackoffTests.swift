@@ -1,4 +1,4 @@
-import Fairness
+import Primitives
 import Testing
 
 @Suite("Exponential backoff")

@@ -1,6 +1,6 @@
 import Background
-import Fairness
 import NIOEmbedded
+import Primitives
 import Testing
 
 @Suite("Fair queues, semaphores and pools")

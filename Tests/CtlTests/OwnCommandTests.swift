@@ -1,6 +1,6 @@
 import ArgumentParser
 import InspectCtl
-import Manual
+import OperatorText
 import Testing
 
 @testable import Ctl

@@ -1,4 +1,4 @@
-import Manual
+import OperatorText
 import Testing
 
 @testable import Server

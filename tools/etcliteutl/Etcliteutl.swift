@@ -1,6 +1,7 @@
 import ArgumentParser
 import History
-import Manual
+import OperatorText
+import ProcessSupport
 import Recovery
 import StorageFiles
 

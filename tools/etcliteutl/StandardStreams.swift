@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import ProcessSupport
 import Recovery
 import StorageFiles
 

@@ -1,5 +1,5 @@
 import Glibc
-import ProcessStart
+import ProcessSupport
 import Simulation
 
 /// The entry point of `tools/simulate`.

@@ -3,8 +3,8 @@ import Ctl
 import FoundationEssentials
 import Glibc
 import InspectCtl
-import Manual
-import ProcessStart
+import OperatorText
+import ProcessSupport
 import Server
 import Utl
 

@@ -1,4 +1,4 @@
-import Fairness
+import Primitives
 
 /// Two levels of `FairQueue`: hosts take turns, and so do the connections of each host. A host gains nothing from more
 /// connections, and one connection cannot starve the other clients behind the same address.

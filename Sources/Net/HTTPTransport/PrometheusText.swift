@@ -1,5 +1,5 @@
-import Histogram
 import NIOCore
+import Primitives
 
 /// A metric type of the Prometheus text format, version 0.0.4.
 package enum MetricKind: String {

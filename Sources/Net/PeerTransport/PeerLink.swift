@@ -1,7 +1,7 @@
 import Codec
-import Fairness
 import HTTPTransport
 import NIOCore
+import Primitives
 import Raft
 
 /// The connection state for one peer: the outbound stream, the inbound stream and reconnection. Messages are dropped, not queued,

@@ -1,5 +1,5 @@
-import Histogram
 import NIOCore
+import Primitives
 import Raft
 
 /// Statistics of the link to one peer. The counters are cumulative since the process started.

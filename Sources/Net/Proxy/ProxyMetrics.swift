@@ -1,6 +1,6 @@
 import HTTPTransport
-import Histogram
 import NIOCore
+import Primitives
 
 /// The proxy's request metrics, under etcd's names. Confined to the proxy's event loop.
 final class ProxyMetrics {

@@ -2,7 +2,7 @@ import APICommon
 import Auth
 import Codec
 import HTTPTransport
-import Histogram
+import Primitives
 import ReplicaRuntime
 import V2Store
 

@@ -1,8 +1,8 @@
 import APICommon
-import Fairness
 import GRPCTransport
 import HTTPTransport
 import NIOCore
+import Primitives
 import ReplicaRuntime
 
 /// The v3 API over gRPC: dispatches the messages of each call to its method's handler. Confined to the event loop.

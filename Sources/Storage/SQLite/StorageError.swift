@@ -1,5 +1,3 @@
-import Members
-
 /// The reason why the data directory cannot be used, permanently or for now.
 package enum StorageError: Error, CustomStringConvertible, Sendable {
     /// The operation cannot proceed as things are; the text gives the reason or the remedy.
@@ -44,7 +42,9 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     package var description: String {
         switch self {
         case .rejected(let text): text
-        case .newerFormat(let text): "\(text): \(FormatVersion.advice)"
+        case .newerFormat(let text): 
+            "\(text): this release does not support it, and a finalized upgrade cannot be rolled back. Use the newer release. "
+                + "To see which one the other members have, run: etclitectl upgrade status"
         case .diskFull(let text): "no space left on the device: \(text)"
         case .locked(let file): "another program has a write transaction open on \(file); end it, and try again"
         case .removed(let file): "\(file) was removed while it was in use"

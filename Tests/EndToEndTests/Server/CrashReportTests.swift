@@ -31,7 +31,7 @@ struct CrashReportTests {
             cc -O2 -D_Nonnull= -fPIC -c -I "$1/include" "$1/crash_report.c"
             swiftc -O -gline-tables-only -Xlinker --build-id -I "$1/include" "$2" crash_report.o -o crashing
             """
-        let sources = [Repository.root + "/Sources/Net/CCrashReport", Repository.endToEndTests + "/Clients/crashing.swift"]
+        let sources = [Repository.root + "/Sources/System/CCrashReport", Repository.endToEndTests + "/Clients/crashing.swift"]
         let run = try Run("sh", ["-ec", script, testDir.path] + sources, seconds: 600)
         try #require(run.succeeded, "\(run.text)")
         return testDir("crashing")

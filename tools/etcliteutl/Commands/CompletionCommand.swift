@@ -1,5 +1,5 @@
 import ArgumentParser
-import Manual
+import OperatorText
 
 struct CompletionCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -4,6 +4,7 @@ import HTTPTransport
 import Kubernetes
 import NIOCore
 import NIOPosix
+import ProcessSupport
 import Recovery
 import StorageFiles
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Discovery
+import ProcessSupport
 import Recovery
 import StorageFiles
 

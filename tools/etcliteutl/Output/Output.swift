@@ -2,6 +2,7 @@ import Glibc
 import GoCompat
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// Writes all of the tool's output. Text is made safe for a terminal, because any message may quote an untrusted file.

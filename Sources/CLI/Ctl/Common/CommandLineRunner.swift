@@ -4,6 +4,7 @@ import HTTPTransport
 import NIOCore
 import NIOPosix
 import OperatorText
+import ProcessSupport
 import Recovery
 import StorageFiles
 

@@ -1,4 +1,4 @@
-import Manual
+import OperatorText
 
 /// The name under which the client was invoked. Under one of etcd's names, it adds nothing to etcd's version and errors.
 struct ProgramName: Sendable, CustomStringConvertible {

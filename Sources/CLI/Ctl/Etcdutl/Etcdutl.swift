@@ -1,5 +1,5 @@
 import GoCompat
-import Manual
+import OperatorText
 
 /// The command line of etcd's offline tool. The program has it under the name `etcdutl`, and `etcliteutl` passes it the commands
 /// that it does not have itself.

@@ -4,6 +4,7 @@ import History
 import InspectProto
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// `etclitectl forget`: shows what goes and what remains, asks, and waits for the members. See "Erasing a secret" in docs/history.md.

@@ -4,6 +4,7 @@ import GoCompat
 import History
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// The past of one key store: the cluster's own history, or the files that `--source` names.

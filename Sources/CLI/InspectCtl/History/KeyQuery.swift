@@ -3,6 +3,7 @@ import History
 import InspectProto
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 import StorageFiles
 

@@ -3,6 +3,7 @@ import GoCompat
 import History
 import InspectProto
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// `etclitectl top`. See "Space and load" in docs/history.md.

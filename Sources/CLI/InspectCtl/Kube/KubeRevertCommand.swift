@@ -3,6 +3,7 @@ import GoCompat
 import History
 import Kubernetes
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// `etclitectl kube revert`: shows a preview, asks, patches, and checks the outcome. See docs/kube-revert.md.

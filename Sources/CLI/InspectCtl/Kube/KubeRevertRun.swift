@@ -3,6 +3,7 @@ import History
 import Kubernetes
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// The objects of one `kube revert`. It reads them from the store, and writes them through kube-apiserver.

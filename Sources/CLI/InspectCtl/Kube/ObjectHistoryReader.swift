@@ -4,6 +4,7 @@ import Kubernetes
 import MVCC
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// Reads the deletions or edits that the flags of a `kube` command select, and knows what the history lacks.

@@ -4,6 +4,7 @@ import GoCompat
 import History
 import Kubernetes
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// `etclitectl kube undelete`: shows a preview, asks, writes, and checks the outcome. See docs/undelete.md.

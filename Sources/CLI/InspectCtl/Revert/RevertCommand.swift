@@ -3,6 +3,7 @@ import GoCompat
 import History
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// `etclitectl revert`: shows a preview, asks, and undoes changes. See "Undoing changes" in docs/history.md.

@@ -1,6 +1,7 @@
 import GoCompat
 import OperatorText
 import Presentation
+import ProcessSupport
 import Recovery
 
 /// Counts the steps of one pass over the keys, and prints each at once, so that none has to be kept.

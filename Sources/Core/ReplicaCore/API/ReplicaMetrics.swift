@@ -1,6 +1,6 @@
 import Codec
-import Histogram
 import MVCC
+import Primitives
 
 /// The leader's statistics for one follower, as in `/v2/stats/leader`.
 package struct FollowerRecord: Equatable, Sendable {

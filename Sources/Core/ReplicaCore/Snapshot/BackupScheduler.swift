@@ -1,4 +1,4 @@
-import Fairness
+import Primitives
 import Raft
 
 /// Schedules copies of the state database: snapshots for members and backups for clients.

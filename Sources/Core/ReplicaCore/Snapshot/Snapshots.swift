@@ -1,5 +1,5 @@
 import Codec
-import Fairness
+import Primitives
 import Raft
 
 /// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` prepares them.

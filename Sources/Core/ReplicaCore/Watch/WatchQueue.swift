@@ -1,6 +1,6 @@
 import Codec
 import DequeModule
-import Fairness
+import Primitives
 
 /// Runs the jobs of watches in order, in slices between which the event loop serves Raft.
 ///

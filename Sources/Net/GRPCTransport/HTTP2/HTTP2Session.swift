@@ -1,9 +1,9 @@
 import CNghttp2
-import Fairness
 import Glibc
 import GoCompat
 import HTTPTransport
 import NIOCore
+import Primitives
 
 typealias StreamID = Int32
 

@@ -1,6 +1,6 @@
-import Fairness
 import HTTPTransport
 import NIOCore
+import Primitives
 
 /// Carries one `HTTPExchange` on an HTTP/2 stream: any request that is not a gRPC call.
 ///

@@ -1,5 +1,5 @@
-import Fairness
 import NIOCore
+import Primitives
 
 /// Round-robin scheduling of connections with many pipelined requests.
 ///

@@ -1,4 +1,4 @@
-import Fairness
+import Primitives
 
 /// The charges, shares and queues of the client memory. See "Backpressure and memory" in docs/architecture/api.md.
 ///

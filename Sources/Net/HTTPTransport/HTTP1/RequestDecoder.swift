@@ -1,6 +1,6 @@
-import Fairness
 import NIOCore
 import NIOHTTP1
+import Primitives
 
 /// A reason for the transport to reject a request itself and close the connection.
 enum HTTPRequestError: Error {

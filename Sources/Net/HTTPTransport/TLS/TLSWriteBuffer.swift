@@ -1,5 +1,5 @@
-import Fairness
 import NIOCore
+import Primitives
 
 /// Queues outbound plaintext in front of the TLS handler. Confined to the event loop.
 ///

@@ -1,5 +1,5 @@
 import Codec
-import Histogram
+import Primitives
 import ReplicaCore
 
 /// The counts, status codes and durations of the calls of one v3 method.

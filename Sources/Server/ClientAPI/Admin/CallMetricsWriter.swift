@@ -1,7 +1,7 @@
 import APICommon
 import HTTPTransport
-import Histogram
 import NIOCore
+import Primitives
 import ReplicaCore
 
 /// Writes the metrics of v3 calls.

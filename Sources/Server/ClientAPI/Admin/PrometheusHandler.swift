@@ -2,9 +2,9 @@ import APICommon
 import Codec
 import GRPCTransport
 import HTTPTransport
-import Histogram
 import MVCC
 import NIOCore
+import Primitives
 import ReplicaCore
 import ReplicaRuntime
 import TLS

@@ -1,6 +1,6 @@
-import Fairness
 import MVCC
 import NIOCore
+import Primitives
 import ReplicaCore
 import V2Store
 

@@ -1,9 +1,9 @@
 import Codec
 import HTTPTransport
-import Manual
 import Members
 import NIOConcurrencyHelpers
 import NIOCore
+import OperatorText
 import PeerTransport
 import Raft
 import Recovery

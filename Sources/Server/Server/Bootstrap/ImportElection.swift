@@ -2,10 +2,10 @@ import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import Logging
-import Manual
 import Members
 import NIOConcurrencyHelpers
 import NIOCore
+import OperatorText
 import Raft
 import Recovery
 import ReplicaCore

@@ -1,5 +1,5 @@
 import GoCompat
-import Manual
+import OperatorText
 
 /// Parses the command line by the rules of Go's flag package.
 struct ArgumentReader {

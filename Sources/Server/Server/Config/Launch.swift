@@ -1,6 +1,6 @@
 import GoCompat
 import Logging
-import Manual
+import OperatorText
 
 /// The result of parsing the options: run the server, or print a text and exit.
 package enum Launch: Sendable {

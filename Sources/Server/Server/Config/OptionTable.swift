@@ -1,4 +1,4 @@
-import Manual
+import OperatorText
 
 /// All server flags, one row each: those of every etcd release, and etclite's own.
 enum OptionTable {

@@ -4,9 +4,9 @@ import GRPCTransport
 import GoCompat
 import HTTPTransport
 import HistoryStore
-import Manual
 import Members
 import NIOCore
+import OperatorText
 import PeerTransport
 import Proxy
 import Raft

@@ -1,4 +1,4 @@
-import Manual
+import OperatorText
 
 /// The server's manual page and shell completion, generated from `OptionTable` and `HelpText`.
 enum ServerManual {

@@ -8,10 +8,10 @@ import Glibc
 import GoCompat
 import HTTPTransport
 import Logging
-import Manual
 import Members
 import NIOCore
 import NIOPosix
+import OperatorText
 import PeerTransport
 import Proxy
 import Raft

@@ -1,7 +1,7 @@
 import Discovery
 import GoCompat
 import Logging
-import Manual
+import OperatorText
 
 /// Logs the steps of start-up and shutdown with the messages and fields of etcd 3.5.
 struct LifecycleLog {

@@ -1,6 +1,6 @@
-import Fairness
 import HTTPTransport
 import NIOCore
+import Primitives
 
 /// Feeds the requests of a JSON stream to its call: in order, a bounded number per event-loop tick, and only while the client
 /// reads the responses. Waiting requests are charged to the memory budget. Confined to the event loop.

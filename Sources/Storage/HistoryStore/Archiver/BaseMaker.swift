@@ -1,6 +1,6 @@
 import Codec
-import Fairness
 import History
+import Primitives
 import StateStore
 import StateTransfer
 import StorageFiles

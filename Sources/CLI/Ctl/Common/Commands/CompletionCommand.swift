@@ -1,5 +1,5 @@
 import GoCompat
-import Manual
+import OperatorText
 
 /// The `completion` command: generates shell completion scripts and the manual page from the flag and command tables.
 enum CompletionCommand {

@@ -1,6 +1,7 @@
 import Glibc
 import GoCompat
 import OperatorText
+import ProcessSupport
 import Recovery
 
 /// The standard streams of a command. Tests substitute closures that collect the output.

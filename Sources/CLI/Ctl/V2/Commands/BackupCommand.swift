@@ -1,4 +1,5 @@
 import HTTPTransport
+import ProcessSupport
 import Recovery
 import StorageFiles
 

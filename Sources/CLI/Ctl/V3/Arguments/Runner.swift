@@ -1,6 +1,6 @@
 import GoCompat
 import History
-import Manual
+import OperatorText
 
 extension V3 {
     /// Resolves a v3 command line to a command and runs it. Flags may appear anywhere.

@@ -2,6 +2,7 @@ import Discovery
 import EtcdFormats
 import EtcdProto
 import GoCompat
+import ProcessSupport
 import Recovery
 import StorageFiles
 

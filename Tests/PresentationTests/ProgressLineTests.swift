@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Recovery
+@testable import ProcessSupport
 
 @Suite("The line of progress")
 struct ProgressLineTests {
